@@ -15,16 +15,16 @@ export interface OnlineOptions {
 /** A service URL implies `--online`. */
 const ASKING = { online: true };
 
-/** Options that name the services in the network. */
+/** Options for the URLs of the collateral services. */
 export function addPlaceOptions(command: Command): Command {
   return addCollateralServices(command).addOption(
-    new Option('--nvidia-proxy <url>', "has /v1/rim/<id> and /ocsp, in place of NVIDIA's services about GPUs")
+    new Option('--nvidia-proxy <url>', "a proxy for NVIDIA's RIM and OCSP services, with /v1/rim/<id> and /ocsp")
       .argParser(httpUrl)
       .implies(ASKING),
   );
 }
 
-/** The same without those about GPUs. */
+/** The same options without NVIDIA's. */
 export function addCollateralServices(command: Command): Command {
   return addCertificateHosts(command, ASKING)
     .addOption(

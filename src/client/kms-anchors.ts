@@ -136,10 +136,10 @@ export class KmsAnchors {
 
   /**
    * True when roots have signed every CA and token key (spec/identity.md sections 1 and 4). Their signatures have no date,
-   * so a bundle of an earlier epoch than the last one may be a replay.
+   * so a bundle of an earlier epoch than the last one may be a replay. An accepted bundle raises the stored epoch to its own.
    * @param signerOf the secp256k1 root of an epoch, if it is known and has not leaked
    */
-  isSignedBundle(bundle: Bundle, signerOf: (epoch: number) => Uint8Array | undefined): boolean {
+  acceptSignedBundle(bundle: Bundle, signerOf: (epoch: number) => Uint8Array | undefined): boolean {
     const isSigned = (
       part: Fields<IdentityAuthority> | Fields<TokenKey>,
       epoch: number,

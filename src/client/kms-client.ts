@@ -161,10 +161,10 @@ export function createKmsClient(options: KmsClientOptions): KmsClient {
     return response.fields;
   }
 
-  async function isSignedBundle(bundle: Bundle, roots: Roots): Promise<boolean> {
+  async function acceptSignedBundle(bundle: Bundle, roots: Roots): Promise<boolean> {
     const own = roots === null ? await options.rootSigner?.() : undefined;
     const signerOf = (epoch: number) => (roots?.[epoch]?.isLeaked === false ? roots[epoch].signer : own);
-    return anchors.isSignedBundle(bundle, signerOf) || anchors.isProvenBundle(bundle);
+    return anchors.acceptSignedBundle(bundle, signerOf) || anchors.isProvenBundle(bundle);
   }
 
   async function isSignedRelease({ fields, roots }: TrustedResponse<'GetAppKey'>, vmConfig: string): Promise<boolean> {
@@ -207,14 +207,14 @@ export function createKmsClient(options: KmsClientOptions): KmsClient {
       if (polled !== null && anchors.isProvenBundle(polled)) return polled;
       return askForAnchors(
         question,
-        ({ fields, roots }) => isSignedBundle(fields, roots),
+        ({ fields, roots }) => acceptSignedBundle(fields, roots),
         (bundle) => anchors.provenBundle(bundle),
       );
     },
     issueSvid: async (request, signal) =>
       askForAnchors(
         await certify('IssueSvid', request, signal),
-        ({ fields, roots }) => isSvidOfBundle(fields) && isSignedBundle(fields.object('bundle'), roots),
+        ({ fields, roots }) => isSvidOfBundle(fields) && acceptSignedBundle(fields.object('bundle'), roots),
         (fields) => anchors.provenBundle(fields.object('bundle')),
       ),
     issueJwtSvid: async (request, signal) => (await ask(await certify('IssueJwtSvid', request, signal))).fields,

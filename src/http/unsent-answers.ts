@@ -34,7 +34,7 @@ export class UnsentAnswers {
     this.#largest = Math.floor(shares.usage.limit * peerShare * LARGEST_PART);
   }
 
-  /** Returns what gives the room back, which may be called twice; null when the peer has no room. */
+  /** Returns a function that frees the reserved bytes, and may be called twice. Returns null if the peer's share is full. */
   hold({ peerKey, attested }: Connection, body: string | Uint8Array): (() => void) | null {
     const own = new BodyClaim(this.#shares, peerKey, attested);
     if (typeof body === 'string' || body.length < LARGE_ANSWER)

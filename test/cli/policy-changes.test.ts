@@ -29,7 +29,7 @@ async function filesWith(...policies: object[]) {
   return { folder, paths, texts: () => paths.map((path) => readFileSync(path, 'utf8')) };
 }
 
-it('makes each change once, in the entry as it is spelled', async () => {
+it("repeats no edit, and keeps the id's spelling", async () => {
   const { paths, texts } = await filesWith(withApp(), withApp());
   const steps: Case[] = [
     ['+ kms.allowAnyDevice true', (policy) => changes.allowKms(policy, hash(1), hash(2))],

@@ -143,7 +143,7 @@ describe('a bundle', () => {
   const [ca, foreignCa] = [genuine, foreign].map((bundle) => (bundle['authorities'] as Json[])[0]);
   const [issuer, foreignIssuer] = [genuine, foreign].map((bundle) => bundle['token_issuer'] as { keys: Json[] });
   const isSigned = (bundle: Json, anchors = new KmsAnchors(), roots = LISTED): boolean =>
-    anchors.isSignedBundle(fieldsOf(bundle), (epoch) => roots[epoch]?.signer);
+    anchors.acceptSignedBundle(fieldsOf(bundle), (epoch) => roots[epoch]?.signer);
 
   it.each<[string, Json, boolean]>([
     ['nothing else', {}, true],

@@ -299,7 +299,10 @@ describe('through a rotation', () => {
     await expect.poll(async () => (await own.newest()).state).toBe('current');
     const signers = [first, next].map((root) => Buffer.from(root.k256_pubkey, 'hex'));
     const isSigned = (bundle: Json): boolean =>
-      anchors.isSignedBundle(new JsonFields(bundle, 'bundle', (text) => new Error(text)), (epoch) => signers[epoch]);
+      anchors.acceptSignedBundle(
+        new JsonFields(bundle, 'bundle', (text) => new Error(text)),
+        (epoch) => signers[epoch],
+      );
     const later = await responseOf(own, 'GetIdentityBundle');
     expect([earlier, later, earlier].map(isSigned)).toEqual([true, true, false]);
     const session = await openSession('prpc over HTTP/1.1', own.port, null);

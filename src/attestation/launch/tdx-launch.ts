@@ -110,7 +110,7 @@ async function compareLaunch(
   // Only now is it known how much memory the machine has, so nobody makes this process measure a kernel for every size.
   await checkKernel(rtmr1, { hash, image, files }, machine);
   assertMeasured('RTMR2_MISMATCH', 'RTMR2', expected.rtmr2, rtmr2);
-  // And that the digests in the log are those that the firmware measured.
+  // RTMR0 has matched, so the log's ACPI digests are genuine.
   return logged === null ? [] : uncheckedTables(fields, logged, insecureAnyAcpiTables.has(hash));
 }
 

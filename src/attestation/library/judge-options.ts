@@ -39,7 +39,8 @@ export function checkedOptions(given: JudgeOptions): JudgeOptions & { readonly i
   checkKeys(given as unknown, 'the options', OPTIONS);
   const { at, sources, roots, amdCertificates, images, tcb, expected, gpus, serverCertificate } = given;
   const { strict, accept, sevSnpTcbRequirements } = given;
-  if ('expected' in given && expected === undefined) warn('the options: expected is undefined, so nothing is expected');
+  if ('expected' in given && expected === undefined)
+    warn('the options: expected is undefined, so any application passes');
   if (sources !== undefined && !(isRecord(sources) && (sources.collateral ?? sources.certificates ?? sources.gpus)))
     throw usage(`sources must come from recordedSources or publicServices, but is ${kindOf(sources)}`);
   if ((images ?? null) !== null && typeof images?.known?.launchMeasurements !== 'function')

@@ -10,7 +10,7 @@ import { shellWord } from '../shell-word.js';
 import type { Manifest } from '../shared/development/folder.js';
 
 // A development folder remembers the id of each file that it has run. So it knows of copies that no project's files show.
-// Damage to another project holds up no command.
+// A damaged file of another project stops no command.
 
 interface OtherApplication {
   readonly file: string;

@@ -56,7 +56,7 @@ export async function tryAgent(settings: Settings, timeoutMs: number): Promise<A
   }
 }
 
-/** No agent has a key of this algorithm. One that lacks the epochs of its boot keys says so before it looks at that. */
+/** Requests an invalid algorithm, so no key is made. An agent without its epochs answers NOT_READY first. */
 async function doubtOfEpochs({ endpoint }: Settings, timeoutMs: number): Promise<string | null> {
   try {
     await new AgentConnection(endpoint, { timeoutMs }).call('/v1/GetKey', {

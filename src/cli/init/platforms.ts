@@ -13,7 +13,7 @@ import { SETTINGS } from '../shared/project/settings.js';
 import type { Target } from './target.js';
 
 /**
- * The two fields of the next `expect.json`. A setting that is left out opens nothing: the earlier value stays.
+ * The two fields of the next `expect.json`. An omitted setting keeps its earlier value, so it admits no further machine.
  * @param mayChange false for a file that must stay up to date unless its owner has changed something
  */
 export function platformFields(
@@ -33,7 +33,7 @@ export function platformFields(
   return gcpProjects !== undefined && platforms.includes('gcp-tdx') ? { platforms, gcpProjects } : { platforms };
 }
 
-/** Says what a file for production leaves open, and whom its change affects. */
+/** Warns if a file for production admits every platform or project, and names the machines that a change affects. */
 export function* platformWarnings(target: Target, earlier: ExpectFile, next: ExpectFile): Iterable<string> {
   if (target.isDevelopment) return;
   const before = platformRulesIn(earlier);

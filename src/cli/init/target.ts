@@ -78,7 +78,7 @@ export async function targetOf(
   return { keyProvider, kmsRoot, isDevelopment: false, isSimulated, label, ...site };
 }
 
-/** A provider that somebody wrote into the previous file by hand, and that holds the key of a disk. */
+/** Keeps a key provider that was written into the previous file by hand, if it holds the disk's key. */
 function keptProvider(previous: Previous | null): KeyProviderKind {
   if (previous === null || previous.lock.members.includes('key_provider')) return 'kms';
   return KEY_PROVIDERS[previous.keyProvider].sealsDisk ? previous.keyProvider : 'kms';

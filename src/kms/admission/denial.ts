@@ -18,8 +18,8 @@ export function explainOutage(message: string): (cause: unknown) => never {
 }
 
 /**
- * Puts `context` before the reason of a clear refusal, as callers of the existing KMS expect, who also see a chain
- * outage that way; other errors are unchanged.
+ * Puts `context` before the reason. Upstream's clients expect this prefix on denials and on chain outages. Other errors
+ * are unchanged.
  */
 export function denialInContext(error: unknown, context: string): unknown {
   const isOutage = error instanceof PolicyError && error.code === 'BACKEND_CHAIN_UNAVAILABLE';

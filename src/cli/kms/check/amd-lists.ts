@@ -51,7 +51,7 @@ function judge(lookups: readonly Lookup[], isRequired: boolean): Outcome {
     current && `verifies for ${current}`,
     cached && `is not delivered for ${cached}, but the cache serves until it expires`,
     absent && `is missing for ${absent}, so such machines ${consequence}`,
-    'no certificate of a chip was asked for',
+    'chip certificates were not checked',
   ];
   return {
     status: cached || absent ? 'warning' : 'ok',

@@ -10,7 +10,7 @@ import { visibleSystem } from '../development/system-file.js';
 import type { Previous } from './manifest.js';
 import { plainHex } from './project.js';
 
-/** What every `dstack dev` boots by default. It gives away the files of a system that is gone, or is a colleague's. */
+/** The default OS image of `dstack dev`. It marks development files even if their system is gone, or is a colleague's. */
 const USUAL_DEVELOPMENT_IMAGE = hex(sha256('development image'));
 
 /** True if this is a root of the shell's development system, or else of the one in ~/.dstack-dev. */
@@ -33,13 +33,13 @@ export function policyNamesRoot(policyFile: string, root: string): boolean {
   return root !== '' && existsSync(policyFile) && readFileSync(policyFile, 'utf8').includes(root);
 }
 
-/** Any shell recognises this one, whichever development system it sees. */
+/** True for the default OS image of `dstack dev`, whichever development system the shell sees. */
 export const isUsualDevelopmentImage = (image: string): boolean => plainHex(image) === USUAL_DEVELOPMENT_IMAGE;
 
 export const isDevelopmentImage = (image: string): boolean =>
   [USUAL_DEVELOPMENT_IMAGE, visibleSystem()?.osImage].includes(plainHex(image));
 
-/** What the files in a folder were made for; null if they do not tell. */
+/** Whether the files in a folder are for development or for production; null if they show neither. */
 export function siteOf(previous: Previous | null, expected: ExpectFile): 'development' | 'production' | null {
   if (previous !== null && KEY_PROVIDERS[previous.keyProvider].sealsDisk) return 'production';
   const root = pinOf(previous) ?? expected.kmsRoots?.map(plainHex).at(-1);

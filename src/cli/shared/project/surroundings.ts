@@ -31,7 +31,7 @@ export interface Neighbour {
   readonly hash: string;
   /** Null unless the `expect.json` beside it lists it. */
   readonly appId: string | null;
-  /** To the file to allow. */
+  /** How much its Compose file resembles that of the version being allowed. */
   readonly resemblance: Resemblance['kind'];
 }
 
@@ -57,7 +57,7 @@ export function neighboursOf(file: string): Neighbour[] {
   });
 }
 
-/** A named pipe would hold the command, and with it the lock of the policy. */
+/** Reading a named pipe would block the command while it holds the policy's lock. */
 function ifRegularFile<T>(path: string, read: () => T): T | null {
   return attempt(() => (statSync(path).isFile() ? read() : null));
 }

@@ -48,7 +48,7 @@ function load(first: object) {
 }
 
 describe('the service and `kms check`', () => {
-  it.each<[string, object, string, string, string]>([
+  it.each<[name: string, content: object, decision: string, checkStatus: string, warning: string]>([
     [
       'enforcement without names',
       withApp({ allowAnyDevice: true, enforceDeclaredKeys: true }),
@@ -149,11 +149,11 @@ describe('the service and `kms check`', () => {
       'failed',
       'entry 1: bootloader',
     ],
-  ])('both report %s', async (_, content, expected, status, text) => {
+  ])('both report %s', async (_, content, decision, checkStatus, warning) => {
     const { outcome, check, warnings } = load(content);
-    expect(await outcome()).toBe(expected);
-    expect(warnings).toEqual([expect.stringContaining(text)]);
-    expect(await check()).toMatchObject({ status, says: expect.stringContaining(text) });
+    expect(await outcome()).toBe(decision);
+    expect(warnings).toEqual([expect.stringContaining(warning)]);
+    expect(await check()).toMatchObject({ status: checkStatus, says: expect.stringContaining(warning) });
   });
 
   it('both refuse a KMS whose last device was removed', async () => {
