@@ -78,7 +78,7 @@ export class ServedFile {
     return { exists: await this.#policy.exists(appId, name) };
   }
 
-  /** For a KMS with the calls of ../webhook/file-calls.ts. */
+  /** For a KMS with the calls of kms/policy/webhook/file-calls.ts. */
   async decide(question: Question): Promise<object> {
     const entry = this.#entryOf(question);
     try {

@@ -1,7 +1,7 @@
 import { withTimeLimit } from '../../lib/async/time-limit.js';
 import { messageChain } from '../../lib/errors/base.js';
 
-/** Every check of a KMS. A new one does not compile until `cli/kms/check/coverage.ts` accounts for it. */
+/** Every check of a KMS. A new one does not compile until `cli/kms/check/command.ts` accounts for it. */
 export type CheckName =
   | 'root keys'
   | 'in service'

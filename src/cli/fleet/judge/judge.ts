@@ -1,5 +1,5 @@
-// Turns a picture of the fleet, as picture.ts gathers it, into findings. This is pure: it asks nobody, and reads no
-// file. Every conclusion about a fleet's state is drawn in judge/.
+// Turns a picture of the fleet, as state/picture.ts gathers it, into findings. This is pure: it asks nobody, and
+// reads no file. Every conclusion about a fleet's state is drawn in judge/.
 import { factOf, FACTS, type Finding } from '../finding.js';
 import { accessFindings } from './access.js';
 import { applicationFindings } from './applications.js';

@@ -212,7 +212,7 @@ function* uncheckedFindings(replica: Serving, hasHadLeak: boolean): Iterable<Fin
   if (id === null) yield* uncheckedWithoutId(replica, hasHadLeak);
 }
 
-/** A serving replica with an admin address is not asked there only if its token is for a later root: see look.ts. */
+/** state/look.ts skips the admin address of a serving replica only if its token is for a later root. */
 function noAdminPortText({ name, admin }: Serving): string {
   if (admin === null)
     return `${name} has no usable admin port, so little was checked. Its settings and its disk are not known, nor whether it gives keys to machines on GCP. If it has an admin port, write that address as admin in its [[replica]], and run \`${APPLY}\`.`;

@@ -1,4 +1,4 @@
-// Gathers a picture of the fleet: what the replicas show, and what this workstation has verified. judge.ts turns a
+// Gathers a picture of the fleet: what the replicas show, and what this workstation has verified. judge/judge.ts turns a
 // picture into findings.
 import { storedLogs } from '../../../kms/audit/log-pages.js';
 import { isMadeFrom } from '../../../kms/policy/file/lineage.js';
