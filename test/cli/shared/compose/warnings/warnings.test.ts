@@ -164,7 +164,7 @@ it('says a thing once, and follows extends and aliases', () => {
 it.each(['examples/hello', 'examples/python', 'examples/site', 'deploy/kms'])(
   '%s has no warning once its image has a digest',
   (folder) => {
-    const text = readFileSync(new URL(`../../../${folder}/docker-compose.yaml`, import.meta.url), 'utf8');
+    const text = readFileSync(new URL(`../../../../../${folder}/docker-compose.yaml`, import.meta.url), 'utf8');
     const filled = text.replaceAll(/^( +image:).*/gm, `$1 ${IMAGE}`).replaceAll(/<[a-zA-Z][^>\n]*>/g, 'example.com');
     expect(warningsOfText(filled)).toEqual([]);
   },
