@@ -1,4 +1,4 @@
-// The rows of the table in docs/guides/installing.md#operating-systems: each way to run the probes, with the tool's default settings.
+// The rows of the table in docs/guides/installing.md: each way to run the probes, with the tool's default settings.
 import { mkdirSync, mkdtempSync, readdirSync, readFileSync, writeFileSync } from 'node:fs';
 import { extname, join } from 'node:path';
 import { serve, withPage } from '../../support/chromium.ts';

@@ -1,4 +1,4 @@
-// The columns of the table in docs/guides/installing.md#operating-systems.
+// The columns of the table in docs/guides/installing.md.
 import { cpSync, writeFileSync } from 'node:fs';
 import { join } from 'node:path';
 import type { Given } from './system.ts';

@@ -1,5 +1,5 @@
 // `npm run test:interop -- runtimes [<text in a row> …]`: runs every public entry of the packed packages on each runtime and
-// after each bundler. The table in docs/guides/installing.md#operating-systems must say what happened, cell for cell.
+// after each bundler. The table in docs/guides/installing.md must say what happened, cell for cell.
 import assert from 'node:assert/strict';
 import { mkdtempSync, readFileSync, rmSync } from 'node:fs';
 import { tmpdir } from 'node:os';
@@ -28,7 +28,7 @@ const hosts = [...HOSTS, ...next.hosts];
 const texts = process.argv.slice(2);
 const isChosen = ({ row }: Host): boolean => texts.length === 0 || texts.some((text) => row.includes(text));
 
-const page = readFileSync(join(root, 'docs/guides/installing.md#operating-systems'), 'utf8');
+const page = readFileSync(join(root, 'docs/guides/installing.md'), 'utf8');
 const [table = ''] = /^\| runtime or bundler \|.*\n(\|.*\n)+/m.exec(page) ?? [];
 const cellsOf = (line: string): string[] => line.slice(2, -2).split(' | ');
 const [heading, , ...rows] = table.trimEnd().split('\n').map(cellsOf);
