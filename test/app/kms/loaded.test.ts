@@ -16,7 +16,7 @@ function loadedWith(module: string): readonly string[] {
 
 /** Of src/attester it needs only the queue in front of its evidence, and of src/cli its words for people. */
 const OF_THE_KMS =
-  /^((app\/kms|attestation|client|daemon|http|kms|lib|native|onboard|verifier)\/|(app\/[\w-]+|attester\/quote-\w+|cli\/(kms\/(run|announcement|chosen-config)|announcement|shell-word|dev\/system-file))\.js$)/;
+  /^((app\/kms|attestation|client|daemon|http|kms|lib|native|onboard|verifier)\/|(app\/[\w-]+|attester\/quote-\w+|cli\/(kms\/(run|announcement)|announcement|shell-word|shared\/(admin\/chosen-config|development\/system-file)))\.js$)/;
 
 it('the KMS loads no device driver, agent code or simulator before its configuration asks for one', () => {
   const loaded = loadedWith('cli/kms/run.js');
