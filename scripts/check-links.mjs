@@ -37,7 +37,9 @@ function anchorsOf(path) {
 
 /** npm adds the first three by itself. */
 const packedFiles = [
-  ...['README.md', 'LICENSE', 'package.json'],
+  'README.md',
+  'LICENSE',
+  'package.json',
   ...(readFileSync(join(root, '.npmignore'), 'utf8').match(/(?<=^!\/).+/gm) ?? []),
 ];
 
