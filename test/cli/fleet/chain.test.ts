@@ -1,4 +1,5 @@
 // One fleet on a chain, in order. Its operator sends only the transactions that the commands print.
+import { setTimeout as sleep } from 'node:timers/promises';
 import { afterAll, expect, it, vi } from 'vitest';
 import { sha256 } from '../../../src/lib/crypto/sha256.js';
 import { hex } from '../../../src/lib/encoding/hex.js';
@@ -19,6 +20,8 @@ async function send(words: string): Promise<void> {
   const { status, stdout, stderr } = await dstack(['chain', ...words.split(' '), '--config', practice.fleetFile]);
   expect(status, words + stdout + stderr).toBe(0);
   await runScript(node, [String(stdout)]);
+  // Anvil confirms at once, but a KMS uses a head block for one second (docs/spec/chain.md section 2.1).
+  await sleep(1_100);
 }
 
 async function follow(command: string, change = (text: string) => text, status = 4): Promise<string> {
