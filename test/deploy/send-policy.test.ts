@@ -39,6 +39,7 @@ async function site() {
     NODE: process.execPath,
     PROGRAM: DSTACK,
     APP: NOBODY.appId,
+    CLONE: root,
   };
   const run = (command = '', more = {}) =>
     spawnSync('sh', ['-c', command], { cwd: root, env: { ...env, ...more }, encoding: 'utf8' });
@@ -238,7 +239,7 @@ it('without any dstack command, refuses conflict markers and calls other files u
   const { at, master, run, record, editMaster } = await site();
   record();
   fs.copyFileSync(join(root, 'deploy/policy/send-policy'), at('server/policy-service/send-policy'));
-  const send = () => run(SEND?.command.replace('deploy/policy', '"$SERVER"/policy-service'), { NODE: 'false' });
+  const send = () => run(SEND?.command.replace('"$CLONE"/deploy/policy', '"$SERVER"/policy-service'), { NODE: 'false' });
   fs.writeFileSync(master, CONFLICT);
   expect(send()).toMatchObject({ status: 1, stderr: expect.stringContaining('has conflict markers') });
   editMaster();

@@ -2,7 +2,8 @@ import { execFileSync } from 'node:child_process';
 import { writeFileSync } from 'node:fs';
 import { join } from 'node:path';
 import { stringify } from 'smol-toml';
-import { it, onTestFinished } from 'vitest';
+import { expect, it, onTestFinished } from 'vitest';
+import { homeFolder, spawnDev } from '../support/bin/dev.js';
 import { documentedFleet, joinFleet } from '../support/documented-fleet.js';
 import { requireProgram } from '../support/require-program.js';
 import { follow } from '../support/page.js';
@@ -19,5 +20,27 @@ it('holders with keys of age-keygen get a backup that they can open, as the page
     writeFileSync(join(fleet.folder, 'kms.toml'), stringify({ core: { backup: { threshold: 2, holders } } }));
     await joinFleet(fleet, 'kms-b', 'kms-a');
   };
-  onTestFinished(await follow('docs/guides/backup.md', { ...fleet, before }));
+  onTestFinished(await follow('docs/guides/backup.md', { ...fleet, to: 'Restore', before }));
 }, 180_000);
+
+it('whoever follows the drill loses every disk, and gets the same key from the backup', async (context) => {
+  requireProgram(context, 'jq');
+  const home = homeFolder();
+  let dev = spawnDev(home, ['--replicas', '3']);
+  const stopDev = async () => {
+    dev.process.kill('SIGINT');
+    await dev.ended;
+  };
+  await dev.until('ready');
+  const before = async (command: string): Promise<void> => {
+    if (command.startsWith('rm -r')) await stopDev();
+    if (command.startsWith('BACKUP=')) {
+      dev = spawnDev(home, ['--replicas', '3']);
+      const booted = () => dev.lines.filter((line) => line.includes('has booted'));
+      await expect.poll(booted, { timeout: 120_000 }).toHaveLength(3);
+    }
+    if (command.includes('the same key')) await dev.until('ready');
+  };
+  onTestFinished(await follow('docs/guides/backup.md', { folder: home, from: 'Restore', env: { HOME: home }, before }));
+  await stopDev();
+}, 400_000);

@@ -56,7 +56,7 @@ async function installAsInReadme(root, work, target) {
   fresh(work, join(root, 'sdk'), join(clone, 'sdk'));
   const readme = readFileSync(join(root, 'README.md'), 'utf8');
   const commandFor = (language) =>
-    new RegExp(`^\\| \\[${language}\\].* \\| \`(.*)\` \\|$`, 'm').exec(readme)[1].replace('<clone>', '"$CLONE"');
+    new RegExp(`^\\| \\[${language}\\].* \\| \`(.*)\` \\|$`, 'm').exec(readme)[1].replace('<folder>', '"$CLONE"');
   const steps = [
     'python3 -m venv venv && . venv/bin/activate',
     commandFor('Python'),
