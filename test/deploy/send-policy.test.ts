@@ -239,7 +239,8 @@ it('without any dstack command, refuses conflict markers and calls other files u
   const { at, master, run, record, editMaster } = await site();
   record();
   fs.copyFileSync(join(root, 'deploy/policy/send-policy'), at('server/policy-service/send-policy'));
-  const send = () => run(SEND?.command.replace('"$CLONE"/deploy/policy', '"$SERVER"/policy-service'), { NODE: 'false' });
+  const send = () =>
+    run(SEND?.command.replace('"$CLONE"/deploy/policy', '"$SERVER"/policy-service'), { NODE: 'false' });
   fs.writeFileSync(master, CONFLICT);
   expect(send()).toMatchObject({ status: 1, stderr: expect.stringContaining('has conflict markers') });
   editMaster();
