@@ -84,13 +84,7 @@ const ON_MACHINES: TestUserConfig = {
 const SUITES: Readonly<Record<string, TestUserConfig>> = {
   test: USUAL,
   quick: { ...USUAL, exclude: [...OTHER_SUITES, ...SLOW_SUITES] },
-  slow: {
-    ...USUAL,
-    include: SLOW_SUITES,
-    exclude: [...OTHER_SUITES, ...OTHER_LIVES],
-    // The longest of these spend half their time waiting for a replica's timers.
-    maxWorkers: availableParallelism() + 2,
-  },
+  slow: { ...USUAL, include: SLOW_SUITES, exclude: [...OTHER_SUITES, ...OTHER_LIVES] },
   conformance: { ...USUAL, include: ['test/conformance/**/*.test.ts'], exclude: [], reporters: ['default'] },
   dependencies: {
     ...USUAL,
