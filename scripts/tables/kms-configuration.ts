@@ -27,7 +27,10 @@ export const page: Page = {
       'other listeners': { under: 'core', keys: ['onboard', 'site_name', 'read_only'] },
       administration: { under: 'core', keys: ['admin'] },
       'audit log': { under: 'core', keys: ['audit'] },
-      policy: { under: 'core', keys: ['auth_api', 'enforce_self_authorization', 'require_session_binding'] },
+      policy: {
+        under: 'core',
+        keys: ['auth_api', 'enforce_self_authorization', 'require_session_binding', 'insecure_keys_without_proof'],
+      },
       chain: { under: 'core.auth_api', keys: ['chain'] },
       platforms: {
         under: 'core',

@@ -11,6 +11,15 @@ export const authApiTable = z
   .strictObject({
     /** Where [the policy](docs/guides/policy.md) comes from: `webhook`, `file`, `chain` or `dev`. */
     type: z.enum(['webhook', 'dev', 'file', 'chain']).default('webhook'),
+    /** Allow `http://` beyond loopback. Whoever controls the network then decides who gets keys. */
+    insecure_allow_http: z.boolean().default(false),
+    /**
+     * Allow a policy service or a chain's providers without `ca`, and one CA for a quorum of providers. Whoever gets
+     * certificates for their names then decides who gets keys.
+     */
+    insecure_allow_public_cas: z.boolean().default(false),
+    /** Allow a chain's quorum of one provider, or one that leaves no provider spare. */
+    insecure_allow_few_providers: z.boolean().default(false),
     chain: chainTable.optional(),
     webhook: z
       .strictObject({
@@ -72,14 +81,26 @@ export const authApiTable = z
   });
 
 export function authApiOf(raw: z.infer<typeof authApiTable>) {
+  const weak = { insecureAllowHttp: raw.insecure_allow_http, insecureAllowPublicCas: raw.insecure_allow_public_cas };
   switch (raw.type) {
     case 'webhook': {
       const { nitro_device_id: deviceId, timeout, ...settings } = raw.webhook;
       const nitroDeviceId = deviceId === 'auto' ? undefined : deviceId;
-      return camelCased({ type: 'webhook', ...settings, nitroDeviceId, timeoutMs: Math.round(timeout * 1000) });
+      return camelCased({
+        type: 'webhook',
+        ...settings,
+        ...weak,
+        nitroDeviceId,
+        timeoutMs: Math.round(timeout * 1000),
+      });
     }
     case 'chain':
-      return { type: 'chain', ...chainOf(raw.chain as z.infer<typeof chainTable>) } as const;
+      return {
+        type: 'chain',
+        ...chainOf(raw.chain as z.infer<typeof chainTable>),
+        ...weak,
+        insecureAllowFewProviders: raw.insecure_allow_few_providers,
+      } as const;
     case 'dev':
       return camelCased({ type: 'dev', ...raw.dev });
     case 'file': {

@@ -17,7 +17,8 @@ import { valueAt } from '../../lib/config/merge.js';
 import { onboardOf, onboardTable } from './onboard-config.js';
 import { gcpProjectList } from './platform-values.js';
 import { rpcOf, rpcTable, tlsFileProblems } from './rpc-config.js';
-import { ignored } from '../../lib/config/unsupported.js';
+import { REMOVED_KMS_SETTINGS } from './removed-settings.js';
+import { ignored, refuseRemoved } from '../../lib/config/unsupported.js';
 import { camelCased, textValue, pathOrBlank, pathValue } from '../../lib/config/values.js';
 import { isChainHash, readExpectedRoot } from './expected-root.js';
 import { profileKeys, profileOf } from '../../daemon/config/weakness.js';
@@ -130,6 +131,11 @@ const core = z.strictObject({
   identity: kmsIdentityTable.prefault({}),
   /** Demand [session binding](docs/reference/kms-configuration.md#session-binding) of every client. */
   require_session_binding: z.boolean().default(false),
+  /**
+   * Release keys for evidence that an application can order, without a proof that the caller has that application's
+   * keys. Whoever gets an application to attest bytes of their choice then gets its keys.
+   */
+  insecure_keys_without_proof: z.boolean().default(false),
   /** After this many seconds, the KMS verifies an open connection again, and its own machine too. */
   caller_evidence_max_age: z.number().int().min(1).max(86_400).default(600),
   // Names from an earlier generation of the KMS.
@@ -231,6 +237,7 @@ export function parseKmsConfig(
   environment: Readonly<Record<string, string | undefined>> = {},
 ) {
   const folded = foldListeners(value, source);
+  refuseRemoved(folded.value, REMOVED_KMS_SETTINGS, source);
   const { rpc, core: raw } = parseConfig(schema, folded.value, source, folded.asWritten);
   const admin = adminOf(raw.admin, raw.cert_dir, environment);
   const problem = adminProblem(admin, raw.admin.insecure_no_auth);

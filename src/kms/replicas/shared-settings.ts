@@ -50,6 +50,9 @@ const MAY_DIFFER: ReadonlySet<string> = new Set<Path>([
   'authApi.rpcUrls',
   'authApi.providerKeys',
   'authApi.quorum',
+  'authApi.insecureAllowHttp',
+  'authApi.insecureAllowPublicCas',
+  'authApi.insecureAllowFewProviders',
   // These are no settings.
   'withoutEffect',
   'appraisal.insecureAllowDebug',

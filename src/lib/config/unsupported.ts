@@ -1,4 +1,6 @@
 import { z } from 'zod';
+import { ConfigError } from '../errors/config-error.js';
+import { valueAt } from './merge.js';
 
 /** Schema of a key of upstream's services without meaning here; accepted so that their files load unchanged. */
 export const ignored = z.unknown().optional();
@@ -14,4 +16,24 @@ export function alwaysOff(why: string) {
 /** Schema of a key of upstream dstack that cannot be honoured. `advice` names what replaces it. */
 export function replaced(advice: string) {
   return z.never({ error: advice }).optional();
+}
+
+/** A setting, or one value of it, that an earlier release took. */
+export interface RemovedSetting {
+  /** The dotted key. */
+  readonly key: string;
+  /** The only value that is refused. Without it, every value is. */
+  readonly value?: string | boolean;
+  /** What to do instead. */
+  readonly step: string;
+}
+
+/** @throws ConfigError CONFIG_INVALID naming each of `removed` that the document has, with its step */
+export function refuseRemoved(document: unknown, removed: readonly RemovedSetting[], source: string): void {
+  const found = removed.flatMap(({ key, value, step }) => {
+    const given = valueAt(document, key);
+    if (given === undefined || (value !== undefined && given !== value)) return [];
+    return [`${key}${value === undefined ? '' : ` = ${JSON.stringify(value)}`} no longer exists: ${step}`];
+  });
+  if (found.length > 0) throw new ConfigError('CONFIG_INVALID', `${source}: ${found.join('; ')}`);
 }

@@ -42,6 +42,7 @@ describe('KMS configuration', () => {
         downloadTimeoutSeconds: 120,
       },
       requireSessionBinding: false,
+      insecureKeysWithoutProof: false,
       sevSnpKeyRelease: false,
       nitroEnclaveKeyRelease: true,
       nitroTpmKeyRelease: false,
