@@ -1,4 +1,4 @@
-"""Sections 2 to 4 and 7.1 of key-release.md, written from that page alone. Change it from the page, never from src/.
+"""Sections 2 to 4, 5.4 and 7.1 of key-release.md, written from that page alone. Change it from the page, never from src/.
 
     key_release.py vectors PAGE    checks every vector of section 8
     key_release.py expect          reads a question on stdin, and prints the values that the page prescribes
@@ -28,6 +28,7 @@ from primitives import (
     hkdf,
     keccak,
     lp,
+    mac,
     pkcs8,
     pub,
     scalar_of_pkcs8,
@@ -131,6 +132,13 @@ class App:
 
     def named_key(self, name: str) -> bytes:
         return hkdf(b"RATLS", self.k256_key(), name.encode())
+
+    def proof_key(self) -> bytes:
+        return self.named_key("dstack/kms-proof-v1")
+
+    def proof(self, report_data: bytes, end: int) -> bytes:
+        """Section 5.4."""
+        return u32(self.root.epoch) + u32(self.epoch) + u64(end) + mac(self.proof_key(), report_data + u64(end))
 
     def k256_signature(self) -> bytes:
         if self.epoch == 0:
@@ -296,6 +304,9 @@ def vectors_under(heading: str, roots: list[Root], inputs: dict[str, str]) -> Fi
     app = App(root, int(rest[0].removeprefix("app ")), *ids)
     if len(rest) == 1:
         return app_vectors(app, inputs)
+    if rest[1] == "proof":
+        proof = app.proof(bytes.fromhex(inputs["report_data"]), int(inputs["end"]))
+        return {"proof_key": app.proof_key(), "proof": proof}
     return agent_vectors(Agent(app.k256_key(), app.k256_signature()), rest[1].removeprefix("agent with "), inputs)
 
 
