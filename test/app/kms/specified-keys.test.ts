@@ -153,7 +153,7 @@ async function expectSpecified(kms: Replica, app: TestApp, exchanges: readonly E
 
 it('the Python program computes every vector of the page', async (context) => {
   requireProgram(context, 'python3');
-  expect(await python(['vectors', PAGE])).toEqual({ checked: 64, wrong: [] });
+  expect(await python(['vectors', PAGE])).toEqual({ checked: 70, wrong: [] });
 });
 
 it('a KMS and an agent give the keys of the Python program, for three epochs of each kind', async (context) => {
