@@ -13,6 +13,8 @@ import type { BootstrapInfo } from '../kms/keys/bootstrap-info.js';
 import type { KeyStore, StoredKeySet } from '../kms/keys/key-store.js';
 import type { RootKeys } from '../kms/keys/root-keys.js';
 import { authorizeBootstrap } from './authorize-bootstrap.js';
+import { assertNoRootYet } from './first-root.js';
+import type { SignOfRoot } from '../kms/policy/sign-of-root.js';
 import { checkDomain } from '../kms/roots/domain.js';
 import {
   certifiedRoot,
@@ -43,6 +45,8 @@ export interface OnboardingOptions extends AdmissionRules, Pick<RootServices, 'e
   readonly persist: boolean;
   /** The reason this KMS never creates root keys; null when it may. */
   readonly noNewRoot: string | null;
+  /** Asks the policy. @throws PolicyError BACKEND_… */
+  readonly signOfRoot: () => Promise<SignOfRoot>;
   /** `core.expected_root`. Only their keys are accepted from another KMS; null for any. */
   readonly expectedRoots: readonly string[] | null;
   /** Called with the root public key, 33 bytes, as soon as the keys are stored. */
@@ -112,8 +116,8 @@ export class Onboarding {
 
   /**
    * Creates and stores new root keys, with an attestation for whoever registers them (notes/kms.md section 7).
-   * @throws ServiceError INVALID_ARGUMENT (domain; bootstrapped already; no new root allowed), MEASUREMENT_NOT_FOUND or
-   *   INTERNAL_ERROR in the context "KMS is not allowed to bootstrap"; EvidenceSourceError; KeyStoreError
+   * @throws ServiceError INVALID_ARGUMENT (domain; bootstrapped already; no new root allowed), MEASUREMENT_NOT_FOUND,
+   *   NOT_READY or INTERNAL_ERROR in the context "KMS is not allowed to bootstrap"; EvidenceSourceError; KeyStoreError
    */
   async bootstrap(domain: string): Promise<BootstrapInfo> {
     checkDomain(domain);
@@ -249,6 +253,7 @@ export class Onboarding {
     if (this.#made !== null) throw invalidArgument('KMS has already been bootstrapped');
     if (noNewRoot !== null) throw invalidArgument(noNewRoot);
     if (enforceSelfAuthorization) await authorizeBootstrap(refusal, this.#options);
+    await assertNoRootYet(refusal, this.#options.signOfRoot);
     const now = clock();
     const keys = generateRootKeys(random, now);
     const info = await attest(keys);

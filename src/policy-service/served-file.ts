@@ -36,6 +36,7 @@ export class ServedFile {
 
   async describe(): Promise<object> {
     const [info, roots] = await Promise.all([this.#policy.info(), this.#policy.currentRoot()]);
+    const { apps } = this.#file.read();
     return {
       status: 'ok',
       gatewayAppId: info.gatewayAppId,
@@ -51,6 +52,7 @@ export class ServedFile {
       policyDigest: info.policyDigest,
       // Tells commands that this service can read `platforms` and `gcpProjects`.
       platformRules: true,
+      hasApplications: apps === null ? undefined : apps.size > 0,
     };
   }
 

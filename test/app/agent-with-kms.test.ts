@@ -9,7 +9,7 @@ import { Agent, request } from 'undici';
 import { afterAll, beforeAll, describe, expect, it } from 'vitest';
 import { choosePlatform } from '../../src/app/agent/choose-platform.js';
 import { createGuestAgentApp, type GuestAgentApp } from '../../src/app/agent/guest-agent.js';
-import { createKmsApp, type KmsApp } from '../../src/app/kms/kms.js';
+import type { KmsApp } from '../../src/app/kms/kms.js';
 import type { AgentConfig } from '../../src/guest-agent/config/agent-config.js';
 import { parseKmsConfig } from '../../src/kms/config/kms-config.js';
 import { parseAppCompose } from '../../src/guest-agent/app-compose.js';
@@ -19,6 +19,7 @@ import { createDevelopmentTdxPki } from '../../src/simulator/tdx/tdx-pki.js';
 import { bytes } from '../support/agent-fixture.js';
 import { type AgentDirectory, createAgentDirectory, SEED } from '../support/agent-directory.js';
 import { portOf } from '../support/recorded-kms.js';
+import { createRootedKms } from '../support/kms/first-root.js';
 
 interface Instance {
   readonly files: AgentDirectory;
@@ -50,7 +51,7 @@ async function startKms(keys = 'keys'): Promise<KmsApp> {
     },
     'test',
   );
-  const app = createKmsApp(config, {
+  const app = createRootedKms(config, {
     roots: developmentRoots(bytes(SEED)),
     collateral: { getCollateral: async () => collateral },
   });

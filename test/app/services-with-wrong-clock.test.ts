@@ -2,7 +2,6 @@ import { readdirSync, readFileSync } from 'node:fs';
 import { join } from 'node:path';
 import { expect, it, onTestFinished } from 'vitest';
 import { DstackClient } from '../../sdk/typescript/src/index.js';
-import { createKmsApp } from '../../src/app/kms/kms.js';
 import { createDevelopmentCollateral, UP_TO_DATE } from '../../src/simulator/tdx/tdx-collateral.js';
 import { createDevelopmentTdxPki } from '../../src/simulator/tdx/tdx-pki.js';
 import { directory, pccs, useFixture } from '../support/cli/collateral-fixture.js';
@@ -19,6 +18,7 @@ import {
 import { portOf } from '../support/recorded-kms.js';
 import { attestationOf } from '../support/verifier/machines.js';
 import { startTestVerifier } from '../support/verifier/running-verifier.js';
+import { createRootedKms } from '../support/kms/first-root.js';
 
 useFixture();
 
@@ -41,7 +41,7 @@ async function kms(now: number, url: string): Promise<{ isAccepted: boolean; rea
     enforce_self_authorization: false,
     onboard: { address: '127.0.0.1', port: 0, auto_bootstrap_domain: 'localhost' },
   };
-  const app = createKmsApp(configOf(workspace, core), { clock: () => now });
+  const app = createRootedKms(configOf(workspace, core), { clock: () => now });
   onTestFinished(() => app.stop(0));
   await app.start();
   const client = await attestedClient(portOf(app), machine);

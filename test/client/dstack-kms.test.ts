@@ -8,7 +8,7 @@ import { createServer, type TLSSocket } from 'node:tls';
 import { afterAll, beforeAll, beforeEach, describe, expect, it, onTestFinished, vi } from 'vitest';
 import { checkOptions } from '../../src/client/check-arguments.js';
 import { DstackClient } from '../../sdk/typescript/src/index.js';
-import { createKmsApp, type KmsApp } from '../../src/app/kms/kms.js';
+import type { KmsApp } from '../../src/app/kms/kms.js';
 import { NO_SOURCES } from '../../src/attestation/sources.js';
 import type * as Client from '../../src/client/index.js';
 import { DstackKms, type DstackKmsOptions, sealEnv } from '../../src/client/index.js';
@@ -30,6 +30,7 @@ import { loadInOtherRealm } from '../support/sdk/other-realm.js';
 import { expectNoConstant } from '../support/secret-conversions.js';
 import { ROOT_PEM, startTestKms, type TestKms } from '../support/test-kms.js';
 import { wrongTypes } from '../support/wrong-types.js';
+import { createRootedKms } from '../support/kms/first-root.js';
 
 const trustRoots = developmentRoots(bytes(SEED));
 const statements = createDevelopmentCollateral(createDevelopmentTdxPki(bytes(SEED)), {
@@ -56,7 +57,7 @@ beforeAll(async () => {
     auth_api: { type: 'dev' },
     evidence: { source: 'development', seed_file: join(directory, 'seed') },
   };
-  kms = createKmsApp(parseKmsConfig({ rpc: listen, core }, 'test'), { roots: trustRoots, collateral });
+  kms = createRootedKms(parseKmsConfig({ rpc: listen, core }, 'test'), { roots: trustRoots, collateral });
   await kms.start();
   url = `https://localhost:${portOf(kms)}`;
   root = readFileSync(join(directory, 'keys', 'root-ca.crt'), 'utf8');

@@ -6,7 +6,6 @@ import { fileURLToPath } from 'node:url';
 import { promisify } from 'node:util';
 import { expect, onTestFinished, test, vi } from 'vitest';
 import { DstackClient } from '../../sdk/typescript/src/index.js';
-import { createKmsApp } from '../../src/app/kms/kms.js';
 import { parseKmsConfig } from '../../src/kms/config/kms-config.js';
 import { DEVELOPMENT_ROOT_FILES, developmentRoots, writeDevelopmentRoots } from '../../src/simulator/roots.js';
 import { createDevelopmentCollateralGetter } from '../../src/simulator/tdx/tdx-collateral.js';
@@ -19,6 +18,7 @@ import { portOf } from '../support/recorded-kms.js';
 import { clock, startAgent } from '../support/running-agent.js';
 import { startTestRelay, type TestRelay } from '../support/connect-relay.js';
 import { DSTACK } from '../support/bin/command.js';
+import { createRootedKms } from '../support/kms/first-root.js';
 
 // Enclaves have no network. Programs here run in a network namespace without any interface, not even loopback. What they
 // reach, they reach through the relay: over a unix socket, or over vsock, which a library imitates.
@@ -40,7 +40,7 @@ interface Site {
 async function startSite(): Promise<Site> {
   const folder = await scratch();
   writeFileSync(join(folder, 'seed'), SEED);
-  const kms = createKmsApp(kmsConfig(folder), {
+  const kms = createRootedKms(kmsConfig(folder), {
     roots: developmentRoots(seed),
     collateral: createDevelopmentCollateralGetter(createDevelopmentTdxPki(seed), clock),
   });
@@ -54,7 +54,7 @@ async function startSite(): Promise<Site> {
   };
 }
 
-function kmsConfig(folder: string): Parameters<typeof createKmsApp>[0] {
+function kmsConfig(folder: string): Parameters<typeof createRootedKms>[0] {
   const listen = { address: '127.0.0.1', port: 0 };
   const core = {
     cert_dir: join(folder, 'keys'),

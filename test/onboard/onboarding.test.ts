@@ -63,6 +63,7 @@ function onboardingOn(store: KeyStore, more: Partial<OnboardingOptions> = {}): O
     enforceSelfAuthorization: true,
     attestRpcCert: true,
     noNewRoot: null,
+    signOfRoot: async () => null,
     source: { publicRoot: unreachable, rootKeys: unreachable },
     images: null,
     ...DEFAULT_GATES,

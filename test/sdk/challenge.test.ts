@@ -2,7 +2,6 @@ import { randomBytes } from 'node:crypto';
 import { readFileSync, writeFileSync } from 'node:fs';
 import { describe, expect, it, onTestFinished, vi } from 'vitest';
 import { DstackClient, DstackClientV1 } from '../../sdk/typescript/src/index.js';
-import { createKmsApp } from '../../src/app/kms/kms.js';
 import { judgeEvidence, recordedSources } from '../../src/attestation/index.js';
 import { decodeAttestation } from '../../src/attestation/wire/decode.js';
 import { hex } from '../../src/lib/encoding/hex.js';
@@ -11,6 +10,7 @@ import * as development from '../support/development-kms.js';
 import { startFakeServer } from '../support/http-fake.js';
 import { portOf } from '../support/recorded-kms.js';
 import { agentDirectory, call, startAgent } from '../support/running-agent.js';
+import { createRootedKms } from '../support/kms/first-root.js';
 
 describe.each(PLATFORMS)('on %s', (platform) => {
   it("the library accepts the SDK's and the agent's answer for their challenge only", async () => {
@@ -92,7 +92,7 @@ it("a caller who chooses the attested bytes gets the application's keys, and non
   const apps = { [info.app_id]: { composeHashes: [info.compose_hash], allowAnyDevice: true } };
   writeFileSync(workspace.policyFile, JSON.stringify({ osImages: [hex(IMAGE)], apps }));
   const onboard = { address: '127.0.0.1', port: 0, auto_bootstrap_domain: 'localhost' };
-  const kms = createKmsApp(configOf(workspace, { enforce_self_authorization: false, onboard }), { clock });
+  const kms = createRootedKms(configOf(workspace, { enforce_self_authorization: false, onboard }), { clock });
   onTestFinished(() => kms.stop(500));
   await kms.start();
 

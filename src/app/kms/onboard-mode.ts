@@ -58,6 +58,7 @@ export function createOnboarding(services: KmsServices): Onboarding {
     enforceSelfAuthorization,
     attestRpcCert,
     noNewRoot: noNewRoot(config),
+    signOfRoot: () => services.policy.signOfRoot(),
     expectedRoots: config.expectedRoots,
     onStored,
     remember,

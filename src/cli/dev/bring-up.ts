@@ -206,7 +206,7 @@ export async function writePolicy(
   await (existsSync(policy) ? withEditLock(policy, update) : update());
 }
 
-/** The policy without its user's edits. */
+/** The policy without its user's edits. @param own null until the KMS has its root, which it makes only without applications */
 export function generatedPolicy(workspace: Workspace, kms: KmsMeasurement | null, own: Application | null): Settings {
   const { otherApp, declared } = OTHER_APPS;
   const image = imageOf(workspace);
@@ -227,6 +227,6 @@ export function generatedPolicy(workspace: Workspace, kms: KmsMeasurement | null
     osImages: [...new Set([kms?.osImageHash ?? image.osImageHash, image.osImageHash])],
     // `dstack fleet` lists the machines of a fleet.
     ...(kms === null ? {} : { kms: { mrAggregated: [kms.mrAggregated], allowAnyDevice: true } }),
-    apps,
+    apps: own === null ? {} : apps,
   };
 }

@@ -16,6 +16,7 @@ import { FilePolicy, type PolicySource } from './file/file-policy.js';
 import { NumberedFile } from './file/numbered-file.js';
 import { pinWarnings } from '../config/pinned-cas.js';
 import { SeenRevision } from './seen-revision.js';
+import type { SignOfRoot } from './sign-of-root.js';
 import { IMAGES_FORMAT, KnownImagesFile, NO_KNOWN_IMAGES } from '../../verifier/images/known-images-file.js';
 import { policyFormat } from './file/policy-format.js';
 import { type FileNews, type Format, type Parts, WatchedJsonFile } from '../../lib/config/watched-json-file.js';
@@ -49,6 +50,8 @@ export interface KmsPolicy {
   reload(): readonly FileNews[];
   /** @throws PolicyError when the policy can decide about nobody */
   assertUsable(): Promise<void>;
+  /** @throws PolicyError BACKEND_… when the policy does not tell */
+  signOfRoot(): Promise<SignOfRoot>;
   /** The mistakes in the files as they were last read, and the concerns in the last answer of a policy service. */
   warnings(): readonly Problem[];
   /** True while the policy file is unusable, so that its earlier content decides. */
@@ -160,7 +163,7 @@ function whoDecides(
   watch: Watch,
   seen: SeenRevision,
   log: Log,
-): Pick<KmsPolicy, 'authorizer' | 'names' | 'assertUsable' | 'isStale'> &
+): Pick<KmsPolicy, 'authorizer' | 'names' | 'assertUsable' | 'signOfRoot' | 'isStale'> &
   Partial<Pick<KmsPolicy, 'forAnybody' | 'warnings' | 'metrics' | 'close'>> {
   switch (config.type) {
     case 'webhook': {
@@ -185,6 +188,7 @@ function whoDecides(
         authorizer: service,
         names: service,
         assertUsable: () => probe.get(),
+        signOfRoot: () => service.signOfRoot(),
         warnings: () => [...concernsIn(lastAnswer), ...pinWarnings(config.ca ?? [], Date.now())],
         isStale: () => concernsIn(lastAnswer).some(({ code }) => code === 'stale'),
       };
@@ -197,6 +201,7 @@ function whoDecides(
         forAnybody: chain.forAnybody,
         names: ANY_KEY_NAME,
         assertUsable: () => chain.assertUsable(),
+        signOfRoot: async () => ((await chain.currentRoot()) === undefined ? null : 'root'),
         warnings: () => chain.warnings(),
         metrics: () => chainMetrics(chain),
         close: () => void chain.close(),
@@ -207,6 +212,7 @@ function whoDecides(
         authorizer: createDevPolicy(config.gatewayAppId),
         names: ANY_KEY_NAME,
         assertUsable: async () => undefined,
+        signOfRoot: async () => null,
       };
     case 'file': {
       const { path, gracePeriodSeconds } = config;
@@ -217,7 +223,18 @@ function whoDecides(
       );
       const file = new FilePolicy(heldAgainst(seen, numbered));
       const isStale = (): boolean => numbered.file.missingSeconds > 0;
-      return { authorizer: file, names: file, isStale, assertUsable: async () => void (await file.info()) };
+      return {
+        authorizer: file,
+        names: file,
+        isStale,
+        assertUsable: async () => void (await file.info()),
+        async signOfRoot() {
+          const sign = file.signOfRoot();
+          // Earlier content is in force for a while, and may be from before the first application.
+          if (sign === null && isStale()) throw numbered.file.problem;
+          return sign;
+        },
+      };
     }
   }
 }

@@ -1,5 +1,5 @@
 import { afterAll, beforeAll, describe, expect, it } from 'vitest';
-import { createKmsApp, type KmsApp } from '../../../src/app/kms/kms.js';
+import type { KmsApp } from '../../../src/app/kms/kms.js';
 import type { EvidenceSource } from '../../../src/attestation/evidence/evidence-source.js';
 import { hex } from '../../../src/lib/encoding/hex.js';
 import { createMeasuredLog } from '../../../src/guest-agent/measured-log.js';
@@ -18,6 +18,7 @@ import {
 } from '../../support/development-kms.js';
 import { portOf } from '../../support/recorded-kms.js';
 import { TlsClient } from '../../support/tls-client.js';
+import { createRootedKms } from '../../support/kms/first-root.js';
 
 // Events cannot be undone, and every certificate of a machine contains all of them.
 
@@ -33,7 +34,7 @@ const SHORTEST_LIMIT = 65_535;
 let kms: KmsApp;
 beforeAll(async () => {
   const onboard = { address: '127.0.0.1', port: 0, auto_bootstrap_domain: 'localhost' };
-  kms = createKmsApp(
+  kms = createRootedKms(
     configOf(createWorkspace(), {
       auth_api: { type: 'dev' },
       enforce_self_authorization: false,

@@ -1,7 +1,6 @@
 import { existsSync, mkdirSync, readdirSync, rmSync, statSync, writeFileSync } from 'node:fs';
 import { join } from 'node:path';
 import { afterEach, describe, expect, it, onTestFinished } from 'vitest';
-import { createKmsApp } from '../../../src/app/kms/kms.js';
 import { htpasswdCheck } from '../../../src/kms/handlers/htpasswd.js';
 import { clock, configOf, createWorkspace, type Workspace } from '../../support/development-kms.js';
 import { callAdmin } from '../../support/kms/admin-client.js';
@@ -10,6 +9,7 @@ import { linesOf } from '../../support/kms/audit-files.js';
 import { newDirectory } from '../../support/kms/audit-log.js';
 import { OpenapiDocument } from '../../support/openapi.js';
 import { Replica, STANDALONE } from '../../support/kms/replica.js';
+import { createRootedKms } from '../../support/kms/first-root.js';
 
 const stops: (() => Promise<unknown>)[] = [];
 afterEach(async () => {
@@ -26,7 +26,7 @@ async function startKms(
   }: { workspace?: Workspace; warnings?: string[]; image?: object } = {},
 ): Promise<string> {
   const note = (_fields: object, text: string): void => void warnings.push(text);
-  const app = createKmsApp(
+  const app = createRootedKms(
     configOf(workspace, {
       ...core,
       admin,

@@ -1,7 +1,7 @@
 import { writeFileSync } from 'node:fs';
 import { join } from 'node:path';
 import { afterEach, describe, expect, it } from 'vitest';
-import { createKmsApp, type KmsApp } from '../../../src/app/kms/kms.js';
+import type { KmsApp } from '../../../src/app/kms/kms.js';
 import { collateralJson } from '../../../src/attestation/dcap/collateral-format.js';
 import type { EvidenceSource } from '../../../src/attestation/evidence/evidence-source.js';
 import { createDevelopmentCollateral } from '../../../src/simulator/tdx/tdx-collateral.js';
@@ -19,6 +19,7 @@ import {
   testApp,
 } from '../../support/development-kms.js';
 import { portOf } from '../../support/recorded-kms.js';
+import { createRootedKms } from '../../support/kms/first-root.js';
 
 const listed = testApp('listed');
 let app: KmsApp | null = null;
@@ -39,7 +40,7 @@ async function startWith(appraisal: object, collateral: string | null = null): P
     enforce_self_authorization: false,
     onboard: { address: '127.0.0.1', port: 0, auto_bootstrap_domain: 'localhost' },
   };
-  app = createKmsApp(configOf(workspace, core), { clock });
+  app = createRootedKms(configOf(workspace, core), { clock });
   await app.start();
   return portOf(app);
 }

@@ -5,7 +5,6 @@ import { cpSync, existsSync, mkdirSync, readFileSync, rmSync, writeFileSync } fr
 import { createHash } from 'node:crypto';
 import { join } from 'node:path';
 import { describe, expect, it, onTestFinished, vi } from 'vitest';
-import { createKmsApp } from '../../../src/app/kms/kms.js';
 import { lastReleases } from '../../../src/kms/audit/read-log.js';
 import { readSegment } from '../../../src/kms/audit/segment.js';
 import { verifyLog } from '../../../src/kms/audit/verify-log.js';
@@ -24,6 +23,7 @@ import { DSTACK, runKms } from '../../support/kms-process.js';
 import { Replica } from '../../support/kms/replica.js';
 import { portOf } from '../../support/recorded-kms.js';
 import { TlsClient } from '../../support/tls-client.js';
+import { createRootedKms, makeFirstRoot } from '../../support/kms/first-root.js';
 
 vi.setConfig({ testTimeout: 60_000 });
 
@@ -48,7 +48,7 @@ async function start(
   workspace: Workspace,
   core: Record<string, unknown> = {},
 ): Promise<{ port: number; stop(): Promise<void> }> {
-  const app = createKmsApp(configOf(workspace, { ...own, ...core }), { clock });
+  const app = createRootedKms(configOf(workspace, { ...own, ...core }), { clock });
   await app.start();
   const stop = (): Promise<void> => app.stop(500);
   onTestFinished(stop);
@@ -161,6 +161,7 @@ it('records that go to the log of the process are there whatever its level', asy
   const config = join(workspace.directory, 'config.json');
   const core = { ...workspace.core, ...own, audit: { directory: '' } };
   writeFileSync(config, JSON.stringify({ rpc: { address: '127.0.0.1', port }, core }));
+  await makeFirstRoot(configOf(workspace, own));
   // It has opened its log when it finds the port taken, and ends.
   const { status, log } = await runKms(['--config', config, '--log-level', 'error'], workspace.directory);
   expect(status).toBe(1);
@@ -175,7 +176,7 @@ it('a KMS without a disk for the log has the same records in the log of its proc
     warn: () => undefined,
     error: () => undefined,
   };
-  const app = createKmsApp(configOf(workspace, { ...own, audit: { directory: '' } }), { clock, log });
+  const app = createRootedKms(configOf(workspace, { ...own, audit: { directory: '' } }), { clock, log });
   onTestFinished(() => app.stop(500));
   await app.start();
   const client = await attestedClient(portOf(app), machineOf(caller));

@@ -4,7 +4,7 @@ import { Code, createClient } from '@connectrpc/connect';
 import { createConnectTransport, createGrpcTransport } from '@connectrpc/connect-node';
 import { afterAll, beforeAll, beforeEach, describe, expect, it } from 'vitest';
 import { KMS } from '../../../gen/dstack/kms/v1/kms_pb.js';
-import { createKmsApp, type KmsApp } from '../../../src/app/kms/kms.js';
+import type { KmsApp } from '../../../src/app/kms/kms.js';
 import { SILENT } from '../../../src/lib/log/log.js';
 import { encodeAttestation } from '../../../src/attestation/wire/decode.js';
 import { stripForCertificate } from '../../../src/attestation/wire/strip.js';
@@ -29,6 +29,7 @@ import {
 } from '../../support/development-kms.js';
 import { portOf } from '../../support/recorded-kms.js';
 import { type ClientIdentity, TlsClient } from '../../support/tls-client.js';
+import { createRootedKms } from '../../support/kms/first-root.js';
 
 type Identity = NonNullable<ClientIdentity>;
 
@@ -46,7 +47,7 @@ beforeAll(async () => {
   writeFileSync(workspace.policyFile, JSON.stringify({ osImages: [IMAGE.toString('hex')], apps }));
   const onboard = { address: '127.0.0.1', port: 0, auto_bootstrap_domain: 'localhost' };
   const log = { ...SILENT, warn: (fields: object) => void warnings.push({ ...fields }) };
-  app = createKmsApp(configOf(workspace, { enforce_self_authorization: false, onboard }), { clock, log });
+  app = createRootedKms(configOf(workspace, { enforce_self_authorization: false, onboard }), { clock, log });
   await app.start();
   port = portOf(app);
 });

@@ -3,7 +3,7 @@ import { rmSync, writeFileSync } from 'node:fs';
 import type { AddressInfo } from 'node:net';
 import { connect, createServer } from 'node:tls';
 import { afterAll, beforeAll, describe, expect, it } from 'vitest';
-import { createKmsApp, type KmsApp } from '../../../src/app/kms/kms.js';
+import type { KmsApp } from '../../../src/app/kms/kms.js';
 import type { Attestation } from '../../../src/attestation/evidence/attestation.js';
 import { encodeAttestation } from '../../../src/attestation/wire/decode.js';
 import { randomP256Key } from '../../../src/lib/crypto/p256.js';
@@ -30,6 +30,7 @@ import {
 } from '../../support/development-kms.js';
 import { portOf } from '../../support/recorded-kms.js';
 import { type HttpAnswer, TlsClient } from '../../support/tls-client.js';
+import { createRootedKms } from '../../support/kms/first-root.js';
 
 const app = testApp('certified');
 const machine = machineOf(app);
@@ -51,7 +52,7 @@ beforeAll(async () => {
   const onboard = { address: '127.0.0.1', port: 0, auto_bootstrap_domain: 'localhost' };
   const reserved = ['xn--kms-dma.example', '10.0.0.5', '2001:db8::5'];
   const config = configOf(workspace, { enforce_self_authorization: false, onboard, reserved_names: reserved });
-  kms = createKmsApp(
+  kms = createRootedKms(
     { ...config, rpc: { ...config.rpc, altNames: ['kms.example.com'] } },
     {
       clock,

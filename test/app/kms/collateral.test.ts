@@ -3,7 +3,7 @@ import { tmpdir } from 'node:os';
 import { join } from 'node:path';
 import { afterEach, describe, expect, it } from 'vitest';
 import { createCollateralSources } from '../../../src/app/collateral-sources.js';
-import { createKmsApp, type KmsApp } from '../../../src/app/kms/kms.js';
+import type { KmsApp } from '../../../src/app/kms/kms.js';
 import { SILENT } from '../../../src/lib/log/log.js';
 import type { QuoteCollateral } from '../../../src/attestation/collateral.js';
 import { collateralJson } from '../../../src/attestation/dcap/collateral-format.js';
@@ -19,6 +19,7 @@ import { forged, NOW, pki, signedCollateral, WANTED } from '../../support/signed
 import { attestedClient, clock, configOf, createWorkspace, machineOf, testApp } from '../../support/development-kms.js';
 import { portOf } from '../../support/recorded-kms.js';
 import { TlsClient } from '../../support/tls-client.js';
+import { createRootedKms } from '../../support/kms/first-root.js';
 
 const machine = machineOf(testApp('listed'));
 const apps: KmsApp[] = [];
@@ -65,7 +66,7 @@ function kmsOf(services: readonly FakeServer[], cacheDir: string | null): () => 
     onboard: { address: '127.0.0.1', port: 0, auto_bootstrap_domain: 'localhost' },
   };
   return async () => {
-    const app = createKmsApp(configOf(workspace, core), { clock });
+    const app = createRootedKms(configOf(workspace, core), { clock });
     apps.push(app);
     await app.start();
     return app;

@@ -1,6 +1,6 @@
 import { cpSync, writeFileSync } from 'node:fs';
 import { afterAll, beforeAll, beforeEach, describe, expect, it } from 'vitest';
-import { createKmsApp, type KmsApp } from '../../../src/app/kms/kms.js';
+import type { KmsApp } from '../../../src/app/kms/kms.js';
 import { hkdfSha256 } from '../../../src/lib/crypto/hkdf.js';
 import { CollateralError } from '../../../src/lib/errors/collateral-error.js';
 import type { CollateralGetter } from '../../../src/attestation/collateral.js';
@@ -20,6 +20,7 @@ import {
 } from '../../support/development-kms.js';
 import { portOf } from '../../support/recorded-kms.js';
 import { TlsClient } from '../../support/tls-client.js';
+import { createRootedKms } from '../../support/kms/first-root.js';
 
 const listed = testApp('listed');
 const other = testApp('other');
@@ -53,7 +54,7 @@ beforeAll(async () => {
   enclaveImage = Buffer.from(nitroImageHash(parseNsmDocument(document ?? new Uint8Array()))).toString('hex');
   writePolicy();
   const onboard = { address: '127.0.0.1', port: 0, auto_bootstrap_domain: 'localhost' };
-  app = createKmsApp(configOf(workspace, { enforce_self_authorization: false, onboard }), { clock });
+  app = createRootedKms(configOf(workspace, { enforce_self_authorization: false, onboard }), { clock });
   await app.start();
   port = portOf(app);
 });
@@ -230,7 +231,7 @@ describe('collateral that cannot be had', () => {
     };
     const copy = `${workspace.keys}-copy`;
     cpSync(workspace.keys, copy, { recursive: true });
-    const kms = createKmsApp(
+    const kms = createRootedKms(
       configOf(workspace, { enforce_self_authorization: false, attest_rpc_cert: false, cert_dir: copy }),
       { clock, collateral },
     );

@@ -1,9 +1,10 @@
 import { rmSync } from 'node:fs';
 import { afterAll, beforeAll, expect, it } from 'vitest';
-import { createKmsApp, type KmsApp } from '../../../src/app/kms/kms.js';
+import type { KmsApp } from '../../../src/app/kms/kms.js';
 import { clock, configOf, createWorkspace, machineOf, testApp, type Workspace } from '../../support/development-kms.js';
 import { portOf } from '../../support/recorded-kms.js';
 import { TlsClient } from '../../support/tls-client.js';
+import { createRootedKms } from '../../support/kms/first-root.js';
 
 const machine = machineOf(testApp('kms'));
 let workspace: Workspace;
@@ -24,7 +25,7 @@ beforeAll(async () => {
       return machine.attest(reportData);
     },
   };
-  kms = createKmsApp(config, { clock, evidence });
+  kms = createRootedKms(config, { clock, evidence });
   await kms.start();
 });
 

@@ -28,6 +28,7 @@ import {
   testApp,
   type Workspace,
 } from '../../support/development-kms.js';
+import { bootstrapFirst } from '../../support/kms/first-root.js';
 import { post, register, serving } from '../../support/kms/onboard-client.js';
 import { portOf } from '../../support/recorded-kms.js';
 import { onSocket, startAgent } from '../../support/running-agent.js';
@@ -60,7 +61,7 @@ async function startKms(workspace: Workspace, evidence: EvidenceSource, core = {
 async function bootstrapped(workspace: Workspace, core = {}, evidence = kmsMachine()): Promise<number> {
   const kms = await startKms(workspace, evidence, core);
   await register(portOf(kms), workspace, [app]);
-  expect(await post(portOf(kms), 'Bootstrap', { domain: 'localhost' })).toMatchObject({ status: 200 });
+  expect(await bootstrapFirst(portOf(kms), workspace)).toMatchObject({ status: 200 });
   await post(portOf(kms), 'Finish', {});
   return serving(kms);
 }

@@ -1,6 +1,6 @@
 import { writeFileSync } from 'node:fs';
 import { afterAll, beforeAll, describe, expect, it } from 'vitest';
-import { createKmsApp, type KmsApp } from '../../../src/app/kms/kms.js';
+import type { KmsApp } from '../../../src/app/kms/kms.js';
 import type { EvidenceSource } from '../../../src/attestation/evidence/evidence-source.js';
 import { hex } from '../../../src/lib/encoding/hex.js';
 import {
@@ -14,6 +14,7 @@ import {
 import { everyPlatform } from '../../support/any-platform.js';
 import { attestedClient, clock, configOf, createWorkspace, IMAGE } from '../../support/development-kms.js';
 import { portOf } from '../../support/recorded-kms.js';
+import { createRootedKms } from '../../support/kms/first-root.js';
 
 const RECORD = bootRecordOf(testGpus(2));
 const workspace = createWorkspace();
@@ -26,7 +27,7 @@ function demand(rules: object): void {
 
 beforeAll(async () => {
   demand({ minimumGpus: 2 });
-  kms = createKmsApp(configOf(workspace, everyPlatform(workspace)), { clock });
+  kms = createRootedKms(configOf(workspace, everyPlatform(workspace)), { clock });
   await kms.start();
 });
 afterAll(() => kms.stop(500));

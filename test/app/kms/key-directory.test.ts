@@ -104,6 +104,7 @@ describe('a starting KMS', () => {
   it('says whose keys it has, who decides, how long its certificates are good and what has no effect', async () => {
     const workspace = createWorkspace();
     const url = 'https://operator:password@policy.example/kms?token=secret';
+    await (await start(workspace, AUTO)).app.stop(0);
     const { app, lines } = await start(workspace, {
       ...AUTO,
       enforce_self_authorization: false,

@@ -1,6 +1,6 @@
 import { writeFileSync } from 'node:fs';
 import { afterAll, beforeAll, describe, expect, it } from 'vitest';
-import { createKmsApp, type KmsApp } from '../../../src/app/kms/kms.js';
+import type { KmsApp } from '../../../src/app/kms/kms.js';
 import { encodeAttestation } from '../../../src/attestation/wire/decode.js';
 import { P256Key } from '../../../src/lib/crypto/p256.js';
 import { certificateReportData } from '../../../src/lib/crypto/report-data.js';
@@ -17,6 +17,7 @@ import {
 } from '../../support/development-kms.js';
 import { portOf } from '../../support/recorded-kms.js';
 import type { TlsClient } from '../../support/tls-client.js';
+import { createRootedKms } from '../../support/kms/first-root.js';
 
 /** The ticket of notes/epochs.md section 10, and its hash there. */
 const TICKET = 't'.repeat(32);
@@ -35,7 +36,7 @@ beforeAll(async () => {
   const entry = { composeHashes: [app.composeHash.toString('hex')], launchTickets: [HASH] };
   const apps = { [app.appId.toString('hex')]: entry };
   writeFileSync(workspace.policyFile, JSON.stringify({ osImages: [IMAGE.toString('hex')], apps }));
-  kms = createKmsApp(configOf(workspace, everyPlatform(workspace)), { clock });
+  kms = createRootedKms(configOf(workspace, everyPlatform(workspace)), { clock });
   await kms.start();
   client = await attestedClient(portOf(kms), machine);
   const config = {

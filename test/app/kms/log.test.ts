@@ -1,6 +1,5 @@
 import { writeFileSync } from 'node:fs';
 import { expect, onTestFinished, test } from 'vitest';
-import { createKmsApp } from '../../../src/app/kms/kms.js';
 import type { EvidenceSource } from '../../../src/attestation/evidence/evidence-source.js';
 import {
   attestedClient,
@@ -12,6 +11,7 @@ import {
   testApp,
 } from '../../support/development-kms.js';
 import { portOf } from '../../support/recorded-kms.js';
+import { createRootedKms } from '../../support/kms/first-root.js';
 
 const listed = testApp('listed');
 const debug = machineOf(listed, { tdAttributes: Uint8Array.of(1, 0, 0, 0x10, 0, 0, 0, 0) });
@@ -22,7 +22,7 @@ test('the log has the reason of a refusal as a field of its own; the caller lear
   const lines: object[] = [];
   const write = (fields: object): void => void lines.push(fields);
   const onboard = { address: '127.0.0.1', port: 0, auto_bootstrap_domain: 'localhost' };
-  const app = createKmsApp(configOf(workspace, { enforce_self_authorization: false, onboard }), {
+  const app = createRootedKms(configOf(workspace, { enforce_self_authorization: false, onboard }), {
     clock,
     log: { info: write, warn: write, error: write },
   });

@@ -53,7 +53,7 @@ describe('the two lives of a KMS', () => {
     const { app, port } = await start(workspace);
     expect(app.life).toBe('onboarding');
     const client = testApp('app');
-    const info = await register(port, workspace, [client]);
+    const info = await register(port, workspace, []);
     expect(Object.keys(info)).toEqual([
       'device_id',
       'mr_aggregated',
@@ -79,6 +79,7 @@ describe('the two lives of a KMS', () => {
     expect(Object.keys(made.body)).toEqual(['ca_pubkey', 'k256_pubkey', 'attestation', 'publicKey', 'measurement']);
     expect(made.body['publicKey']).toBe(made.body['k256_pubkey']);
     expect(made.body['measurement']).toBe(info['mr_aggregated']);
+    await register(port, workspace, [client]);
 
     const finished = await fetch(`http://127.0.0.1:${port}/finish`);
     expect({ status: finished.status, text: await finished.text() }).toEqual({ status: 200, text: 'OK' });

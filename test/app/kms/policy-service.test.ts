@@ -28,7 +28,7 @@ beforeAll(async () => {
     log: { info: write, warn: write, error: write },
   });
   await kms.start();
-  expect(service.take().map(({ body }) => body['operation'])).toEqual(['kms_bootstrap']);
+  expect(service.take().map(({ path, body }) => body['operation'] ?? path)).toEqual(['kms_bootstrap', '/']);
   roots = await rootsOf(portOf(kms));
   client = await attestedClientOnceRegistered();
 });

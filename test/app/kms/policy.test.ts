@@ -4,13 +4,14 @@ import type { AddressInfo } from 'node:net';
 import { tmpdir } from 'node:os';
 import { join } from 'node:path';
 import { afterAll, beforeAll, describe, expect, it } from 'vitest';
-import { createKmsApp, type KmsApp } from '../../../src/app/kms/kms.js';
+import type { KmsApp } from '../../../src/app/kms/kms.js';
 import { createKmsPolicy } from '../../../src/kms/policy/kms-policy.js';
 import { parseKmsConfig } from '../../../src/kms/config/kms-config.js';
 import { kmsWeaknesses } from '../../../src/kms/config/weaknesses.js';
 import { attestedClient, clock, configOf, createWorkspace, machineOf, testApp } from '../../support/development-kms.js';
 import { portOf } from '../../support/recorded-kms.js';
 import { TlsClient } from '../../support/tls-client.js';
+import { createRootedKms } from '../../support/kms/first-root.js';
 
 /** Number of requests to the policy service, by path. */
 const asked = new Map<string, number>();
@@ -34,7 +35,7 @@ beforeAll(async () => {
   await new Promise<void>((resolve) => backend.listen(0, '127.0.0.1', resolve));
   const url = `http://127.0.0.1:${(backend.address() as AddressInfo).port}`;
   const onboard = { address: '127.0.0.1', port: 0, auto_bootstrap_domain: 'localhost' };
-  kms = createKmsApp(configOf(createWorkspace(), { auth_api: { type: 'webhook', webhook: { url } }, onboard }), {
+  kms = createRootedKms(configOf(createWorkspace(), { auth_api: { type: 'webhook', webhook: { url } }, onboard }), {
     clock,
   });
   await kms.start();
@@ -154,7 +155,7 @@ describe('at start', () => {
     const workspace = createWorkspace();
     const usual = workspace.core['attestation'] as { root_ca: object };
     const attestation = { ...usual, root_ca: { ...usual.root_ca, aws_nitro_tpm: undefined } };
-    const app = createKmsApp(
+    const app = createRootedKms(
       configOf(workspace, { auth_api: { type: 'dev' }, aws_nitro_tpm_key_release: true, attestation }),
       { clock },
     );
@@ -173,7 +174,7 @@ describe('at start', () => {
       const workspace = createWorkspace();
       const attestation = workspace.core['attestation'] as { root_ca: Record<string, string> };
       const rootCa = Object.fromEntries(replaced.map((name) => [name, attestation.root_ca[name]]));
-      const app = createKmsApp(
+      const app = createRootedKms(
         configOf(workspace, { auth_api: { type: 'dev', dev }, attestation: { ...attestation, root_ca: rootCa } }),
         { clock },
       );

@@ -1,7 +1,7 @@
 import { readFileSync, writeFileSync } from 'node:fs';
 import { join } from 'node:path';
 import { afterEach, describe, expect, it } from 'vitest';
-import { createKmsApp, type KmsApp } from '../../../src/app/kms/kms.js';
+import type { KmsApp } from '../../../src/app/kms/kms.js';
 import { SILENT } from '../../../src/lib/log/log.js';
 import type { EvidenceSource } from '../../../src/attestation/evidence/evidence-source.js';
 import { GCP_CONFIG, everyPlatform, machineNamed, PLATFORMS } from '../../support/any-platform.js';
@@ -18,6 +18,7 @@ import {
 } from '../../support/development-kms.js';
 import { portOf } from '../../support/recorded-kms.js';
 import { TlsClient } from '../../support/tls-client.js';
+import { createRootedKms } from '../../support/kms/first-root.js';
 
 const EMPTY_POLICY = `{
   "osImages": [],
@@ -43,7 +44,7 @@ async function start(policy: string): Promise<number> {
   lines = [];
   admin = `unix:${join(workspace.directory, 'admin.sock')}`;
   writeFileSync(workspace.policyFile, policy);
-  kms = createKmsApp(configOf(workspace, everyPlatform(workspace)), {
+  kms = createRootedKms(configOf(workspace, everyPlatform(workspace)), {
     clock,
     log: {
       ...SILENT,

@@ -2,7 +2,7 @@ import { randomBytes } from 'node:crypto';
 import { cpSync, readFileSync, rmSync, writeFileSync } from 'node:fs';
 import { join } from 'node:path';
 import { afterAll, afterEach, beforeAll, describe, expect, it } from 'vitest';
-import { createKmsApp, type KmsApp } from '../../../src/app/kms/kms.js';
+import type { KmsApp } from '../../../src/app/kms/kms.js';
 import { STRICT_POLICY } from '../../../src/attestation/appraisal/policy.js';
 import { createAttestationVerifier } from '../../../src/attestation/evidence/attestation-verifier.js';
 import { formatEventLog } from '../../../src/attestation/event-log/tdx-event-json.js';
@@ -30,6 +30,7 @@ import {
 import { portOf } from '../../support/recorded-kms.js';
 import { type Relay, startRelay } from '../../support/relay.js';
 import { type Dialect, openSession, sessionEvidence, type SessionClient } from '../../support/session-client.js';
+import { createRootedKms } from '../../support/kms/first-root.js';
 
 const app = testApp('bound');
 const other = testApp('other');
@@ -53,7 +54,7 @@ beforeAll(async () => {
   const apps = { [app.appId.toString('hex')]: entry(app), [other.appId.toString('hex')]: entry(other) };
   writeFileSync(workspace.policyFile, JSON.stringify({ osImages: [IMAGE.toString('hex')], apps }));
   const onboard = { address: '127.0.0.1', port: 0, auto_bootstrap_domain: 'localhost' };
-  kms = createKmsApp(
+  kms = createRootedKms(
     configOf(workspace, { enforce_self_authorization: false, require_session_binding: true, onboard }),
     { clock },
   );
@@ -199,7 +200,7 @@ describe('a KMS that does not require it', () => {
   beforeAll(async () => {
     const copy = `${workspace.keys}-copy`;
     cpSync(workspace.keys, copy, { recursive: true });
-    lenient = createKmsApp(configOf(workspace, { enforce_self_authorization: false, cert_dir: copy }), { clock });
+    lenient = createRootedKms(configOf(workspace, { enforce_self_authorization: false, cert_dir: copy }), { clock });
     await lenient.start();
   });
   afterAll(() => lenient.stop(500));

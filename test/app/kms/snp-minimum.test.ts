@@ -3,7 +3,6 @@ import { createServer } from 'node:http';
 import type { AddressInfo } from 'node:net';
 import { join } from 'node:path';
 import { expect, it, onTestFinished } from 'vitest';
-import { createKmsApp } from '../../../src/app/kms/kms.js';
 import { createKmsServices } from '../../../src/app/kms/services.js';
 import { trustRoots } from '../../../src/verifier/config/trust.js';
 import { amdRoot } from '../../../src/attestation/roots/amd-roots.js';
@@ -23,6 +22,7 @@ import { attestedClient, clock, configOf, createWorkspace, IMAGE, SEED } from '.
 import { app, outcomeOf, rulesOf, snp, verified, selfOn } from '../../support/kms/callers.js';
 import { portOf } from '../../support/recorded-kms.js';
 import { unguarded } from '../../support/kms/unguarded.js';
+import { createRootedKms } from '../../support/kms/first-root.js';
 
 const MET = { cpuid: '00a10f11', bootloader: 10, tee: 2, snp: 23, microcode: 84 };
 const MISSED = { ...MET, microcode: 85 };
@@ -48,7 +48,7 @@ async function startKms(local: object[] | null) {
   const { sevSnpTcbRequirements } = trustOf({ sev_snp_tcb_requirements_file: local && fileOf(JSON.stringify(local)) });
   const config = { ...base, attestation: { ...base.attestation, sevSnpTcbRequirements } };
   const warnings: string[] = [];
-  const kms = createKmsApp(config, { clock, log: logTo(warnings) });
+  const kms = createRootedKms(config, { clock, log: logTo(warnings) });
   onTestFinished(async () => void (await kms.stop(500)));
   await kms.start();
   const client = await attestedClient(portOf(kms), snp({ reportVersion: 5 }));

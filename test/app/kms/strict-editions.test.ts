@@ -1,7 +1,6 @@
 import { createHash } from 'node:crypto';
 import { writeFileSync } from 'node:fs';
 import { expect, it, onTestFinished } from 'vitest';
-import { createKmsApp } from '../../../src/app/kms/kms.js';
 import { tryPolicy } from '../../../src/cli/kms/check/policy.js';
 import { profileOf } from '../../../src/daemon/config/weakness.js';
 import { kmsWeaknesses } from '../../../src/kms/config/weaknesses.js';
@@ -9,6 +8,7 @@ import { policyFormat } from '../../../src/kms/policy/file/policy-format.js';
 import { clock, configOf, createWorkspace } from '../../support/development-kms.js';
 import { callAdmin } from '../../support/kms/admin-client.js';
 import { sparePort } from '../../../src/cli/dev/free-port.js';
+import { createRootedKms } from '../../support/kms/first-root.js';
 
 const ID = '11'.repeat(20);
 
@@ -21,7 +21,7 @@ async function start(profile: string, token: string, accept: string[] = []) {
     enforce_self_authorization: false,
   };
   const others = kmsWeaknesses(configOf(workspace, core)).map(({ id }) => id);
-  const app = createKmsApp(configOf(workspace, { ...core, profile, accept: [...accept, ...others] }), { clock });
+  const app = createRootedKms(configOf(workspace, { ...core, profile, accept: [...accept, ...others] }), { clock });
   onTestFinished(() => app.stop(0));
   await app.start();
   return (method: string, given = token) => callAdmin(port, method, {}, { authorization: `Bearer ${given}` });

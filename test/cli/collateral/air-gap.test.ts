@@ -6,7 +6,7 @@ import { afterAll, beforeAll, describe, expect, it } from 'vitest';
 import { runCollateralFetch, type FetchOptions } from '../../../src/cli/collateral/fetch.js';
 import { type ImportOptions, runCollateralImport } from '../../../src/cli/collateral/import.js';
 import { runCollateralShow } from '../../../src/cli/collateral/show.js';
-import { createKmsApp, type KmsApp } from '../../../src/app/kms/kms.js';
+import type { KmsApp } from '../../../src/app/kms/kms.js';
 import type { EvidenceSource } from '../../../src/attestation/evidence/evidence-source.js';
 import { parseRecording, recordingJson, type RecordedAnswer } from '../../../src/attestation/recording.js';
 import { parseSnpReport } from '../../../src/attestation/sev-snp/report.js';
@@ -35,6 +35,7 @@ import {
 } from '../../support/development-kms.js';
 import { portOf } from '../../support/recorded-kms.js';
 import { TlsClient } from '../../support/tls-client.js';
+import { createRootedKms } from '../../support/kms/first-root.js';
 
 const DAY = 86_400;
 const hex = (bytes: Uint8Array): string => Buffer.from(bytes).toString('hex');
@@ -118,7 +119,7 @@ async function startKms(cacheDir: string): Promise<number> {
   const known = file(
     JSON.stringify({ [hex(IMAGE)]: [launchMeasurements(IMAGE), { measurement: hex(snpLaunchDigest(IMAGE)) }] }),
   );
-  const kms = createKmsApp(
+  const kms = createRootedKms(
     configOf(workspace, {
       attestation,
       cert_dir: newPath('keys'),

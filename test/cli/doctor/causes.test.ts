@@ -5,7 +5,6 @@ import type { AddressInfo } from 'node:net';
 import { join } from 'node:path';
 import type { RequestListener } from 'node:http';
 import { expect, it, onTestFinished } from 'vitest';
-import { createKmsApp } from '../../../src/app/kms/kms.js';
 import { recordingJson } from '../../../src/attestation/recording.js';
 import { encodeAttestation } from '../../../src/attestation/wire/decode.js';
 import { readConfigFiles } from '../../../src/lib/config/config-files.js';
@@ -17,6 +16,7 @@ import { configOf, createWorkspace, machineOf, NOW, SEED, testApp } from '../../
 import { Replica } from '../../support/kms/replica.js';
 import { portOf } from '../../support/recorded-kms.js';
 import { TlsClient } from '../../support/tls-client.js';
+import { createRootedKms } from '../../support/kms/first-root.js';
 
 const row = async (subject: string, ...given: Parameters<typeof doctor>) =>
   (await doctor(...given)).checks.find((check) => check.subject === subject);
@@ -25,7 +25,7 @@ async function startKms(core: object, now = NOW) {
   const workspace = createWorkspace();
   const onboard = { address: '127.0.0.1', port: 0, auto_bootstrap_domain: 'localhost' };
   const settings = { onboard, enforce_self_authorization: false, auth_api: { type: 'dev' }, ...core };
-  const kms = createKmsApp(configOf(workspace, settings), { clock: () => now });
+  const kms = createRootedKms(configOf(workspace, settings), { clock: () => now });
   onTestFinished(() => kms.stop(0));
   await kms.start();
   return { url: `https://localhost:${portOf(kms)}`, rootCa: join(workspace.keys, 'root-ca.crt') };

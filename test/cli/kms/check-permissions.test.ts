@@ -2,11 +2,11 @@ import { spawnSync } from 'node:child_process';
 import { chmodSync, rmSync, statSync, writeFileSync } from 'node:fs';
 import { join } from 'node:path';
 import { expect, it, type TestContext } from 'vitest';
-import { createKmsApp } from '../../../src/app/kms/kms.js';
 import { KMS_WEAKNESSES } from '../../../src/kms/config/weaknesses.js';
 import { DSTACK } from '../../support/bin/command.js';
 import { configOf, createWorkspace } from '../../support/development-kms.js';
 import { requireProgram } from '../../support/require-program.js';
+import { createRootedKms } from '../../support/kms/first-root.js';
 
 /** Root ignores the modes of files unless it gives up that right. */
 const AS_USER = process.geteuid?.() === 0 ? ['setpriv', '--bounding-set=-dac_override,-dac_read_search'] : ['env'];
@@ -18,7 +18,7 @@ async function stoppedKms(context: TestContext, hasKeyring = false) {
   const at = (name: string): string => join(workspace.directory, name);
   const onboard = { address: '127.0.0.1', port: 0, auto_bootstrap_domain: 'localhost' };
   Object.assign(workspace.core, { onboard, auth_api: { type: 'dev' } }, hasKeyring && { keyring_dir: at('ring') });
-  const kms = createKmsApp(configOf(workspace));
+  const kms = createRootedKms(configOf(workspace));
   await kms.start();
   await kms.stop(0);
   const run = (command: string): string => {

@@ -2,7 +2,6 @@ import { spawnSync } from 'node:child_process';
 import { mkdirSync, readdirSync, statSync, writeFileSync } from 'node:fs';
 import { join } from 'node:path';
 import { expect, it, onTestFinished } from 'vitest';
-import { createKmsApp } from '../../../src/app/kms/kms.js';
 import { recordingJson } from '../../../src/attestation/recording.js';
 import { checkKms } from '../../../src/cli/kms/check/command.js';
 import { vendorAnswers } from '../../../src/simulator/vendor-answers.js';
@@ -16,6 +15,7 @@ import { createDevelopmentCollateral } from '../../../src/simulator/tdx/tdx-coll
 import { createDevelopmentTdxPki } from '../../../src/simulator/tdx/tdx-pki.js';
 import { DSTACK } from '../../support/bin/command.js';
 import { WANTED } from '../../support/signed-collateral.js';
+import { createRootedKms } from '../../support/kms/first-root.js';
 
 function operator() {
   const workspace = createWorkspace();
@@ -33,7 +33,7 @@ function operator() {
     write,
     attestation: workspace.core['attestation'] as object,
     async start(more = {}) {
-      const kms = createKmsApp(configOf(workspace, more));
+      const kms = createRootedKms(configOf(workspace, more));
       onTestFinished(() => kms.stop(0));
       await kms.start();
       return kms;

@@ -3,12 +3,12 @@ import { createServer } from 'node:http';
 import type { AddressInfo } from 'node:net';
 import { join } from 'node:path';
 import { expect, it, onTestFinished } from 'vitest';
-import { createKmsApp } from '../../../src/app/kms/kms.js';
 import { DEVELOPMENT_ROOT_FILES } from '../../../src/simulator/roots.js';
 import { clock, configOf, createWorkspace } from '../../support/development-kms.js';
 import { OTHER_PROTOCOL } from '../../support/http/other-protocol.js';
 import { portOf } from '../../support/recorded-kms.js';
 import { startMachine, verify } from '../../support/cli/machines.js';
+import { createRootedKms } from '../../support/kms/first-root.js';
 
 const rowOf = (lines: readonly string[], name: string): string =>
   lines.find((line) => line.includes(`  ${name}  `)) ?? '';
@@ -27,7 +27,7 @@ it('a KMS shows its evidence in its certificate', async () => {
   const workspace = createWorkspace();
   const onboard = { address: '127.0.0.1', port: 0, auto_bootstrap_domain: 'localhost' };
   const own = { onboard, enforce_self_authorization: false, auth_api: { type: 'dev' } };
-  const app = createKmsApp(configOf(workspace, own), { clock });
+  const app = createRootedKms(configOf(workspace, own), { clock });
   onTestFinished(() => app.stop(500));
   await app.start();
   const at = (name: string): string => join(workspace.directory, name);

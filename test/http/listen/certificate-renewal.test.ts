@@ -3,7 +3,7 @@ import { connect } from 'node:tls';
 import { afterAll, beforeAll, expect, it, onTestFinished } from 'vitest';
 import { CertificateRenewal } from '../../../src/http/listen/certificate-renewal.js';
 import { createGuestAgentApp } from '../../../src/app/agent/guest-agent.js';
-import { createKmsApp, type KmsApp } from '../../../src/app/kms/kms.js';
+import type { KmsApp } from '../../../src/app/kms/kms.js';
 import { SILENT } from '../../../src/lib/log/log.js';
 import { trustRoots } from '../../../src/verifier/config/trust.js';
 import { STRICT_POLICY } from '../../../src/attestation/appraisal/policy.js';
@@ -18,6 +18,7 @@ import { configOf, createWorkspace, IMAGE, NOW, SEED, testApp, type Workspace } 
 import { portOf } from '../../support/recorded-kms.js';
 import { TlsClient } from '../../support/tls-client.js';
 import type { TlsIdentity } from '../../../src/http/caller/tls-session.js';
+import { createRootedKms } from '../../support/kms/first-root.js';
 
 const HOUR = 3_600;
 
@@ -46,7 +47,7 @@ beforeAll(async () => {
     vmConfig: async () => '',
   };
   const onboard = { address: '127.0.0.1', port: 0, auto_bootstrap_domain: 'localhost' };
-  kms = createKmsApp(configOf(workspace, { enforce_self_authorization: false, onboard }), { clock, evidence });
+  kms = createRootedKms(configOf(workspace, { enforce_self_authorization: false, onboard }), { clock, evidence });
   await kms.start();
 });
 

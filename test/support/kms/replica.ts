@@ -3,7 +3,7 @@ import { cpSync, lstatSync, readdirSync, readFileSync, renameSync, rmSync, write
 import { join } from 'node:path';
 import { setTimeout as delay } from 'node:timers/promises';
 import { expect } from 'vitest';
-import { createKmsApp, type KmsApp } from '../../../src/app/kms/kms.js';
+import type { KmsApp } from '../../../src/app/kms/kms.js';
 import type { KmsOverrides } from '../../../src/app/kms/services.js';
 import { DEVELOPMENT_KMS_IMAGE } from '../../../src/app/kms/simulated-evidence.js';
 import type { AdminCall } from '../../../src/cli/shared/admin/admin-client.js';
@@ -24,6 +24,7 @@ import {
 import { type KmsProcess, runKms } from '../kms-process.js';
 import { portOf } from '../recorded-kms.js';
 import { eitherCall, type JsonCall } from './either-call.js';
+import { bootstrapFirst, createRootedKms, hasApplications, makeFirstRoot } from './first-root.js';
 import { post, register, serving } from './onboard-client.js';
 import { fileGovernance, type Governance, type ListedRoot } from './rotation.js';
 
@@ -205,7 +206,7 @@ export class Replica {
   /** Stops it first if it runs. */
   async start(): Promise<KmsApp> {
     await this.stop();
-    const app = createKmsApp(parseKmsConfig(this.#settings, 'test configuration'), this.overrides);
+    const app = createRootedKms(parseKmsConfig(this.#settings, 'test configuration'), this.overrides);
     await app.start();
     return (this.#app = app);
   }
@@ -219,12 +220,13 @@ export class Replica {
   /** As `start`, but runs `dstack kms`. Resolves when that listens or has ended. */
   async spawn({ before, program }: ChildOptions = {}): Promise<KmsProcess> {
     await this.stop();
+    if (hasApplications(this.workspace)) await makeFirstRoot(parseKmsConfig(this.#settings, 'test configuration'));
     return (this.#child = await runKms(['--config', this.writeConfig()], this.path(), before, program));
   }
 
   /** Bootstraps through Onboard. @returns the secp256k1 root public key, hex */
   async makeKeys(): Promise<string> {
-    const { body } = await post(this.port, 'Bootstrap', { domain: 'localhost' });
+    const { body } = await bootstrapFirst(this.port, this.workspace);
     expect(await this.finish(), 'the KMS serves its new keys').toBe(true);
     return String(body['k256_pubkey']);
   }

@@ -18,6 +18,7 @@ import { enclaveImageReasons } from './platform-denial-reasons.js';
 import { policyDigest } from './policy-digest.js';
 import { type AppRules, malformedFields, type PolicyParts } from './policy-format.js';
 import type { Revision } from '../revision.js';
+import type { SignOfRoot } from '../sign-of-root.js';
 import { oldestStay } from './stays.js';
 
 /** A policy file, or one reading of it. */
@@ -81,6 +82,12 @@ export class FilePolicy implements AppAuthorizer, KeyNames {
     if (general === null) throw this.#file.problem;
     const roots = registeredRoots(general);
     return roots && { ...roots, ...oldestStay(apps) };
+  }
+
+  /** A malformed or revoked entry counts too. @throws PolicyError BACKEND_… */
+  signOfRoot(): SignOfRoot {
+    if (this.#part('general').rootEpochs.length > 0) return 'root';
+    return this.#part('apps').size > 0 ? 'application' : null;
   }
 
   #usableApps(): NonNullable<PolicyParts['apps']> | undefined {

@@ -6,6 +6,8 @@ import { hexText } from '../../../lib/config/values.js';
 import { AppraisalError } from '../../../lib/errors/appraisal-error.js';
 import { namingFields, PolicyError } from '../../../lib/errors/policy-error.js';
 import type { Authorization, PolicyAdvice, WantedEpochs } from '../../admission/app-authorizer.js';
+import type { SignOfRoot } from '../sign-of-root.js';
+import { concernsIn } from './service-concerns.js';
 import { SharedRequests } from './shared-requests.js';
 import { epoch, extensions, hasFileCalls, REQUEST_ID } from './webhook-calls.js';
 import { type WebhookExchange, type WebhookResponse, withRevision } from './webhook-exchange.js';
@@ -21,6 +23,20 @@ const roots = z.strictObject({
 
 /** The roots in the service's description of itself. */
 export const fileRootsResponse = z.object({ roots: roots.nullable() }).transform((about) => about.roots ?? undefined);
+
+const applicationsResponse = z.object({ hasApplications: z.boolean().optional() });
+
+/** @param about the service's description of itself @throws PolicyError BACKEND_… */
+export function signOfRootIn(about: WebhookResponse): SignOfRoot {
+  if (about.read(fileRootsResponse) !== undefined) return 'root';
+  const { hasApplications } = about.read(applicationsResponse);
+  if (hasApplications === true) return 'application';
+  if (hasApplications === false && !concernsIn(about.json).some(({ code }) => code === 'stale')) return null;
+  throw new PolicyError(
+    'BACKEND_ANSWER_INVALID',
+    'the policy service does not say whether it has applications: it needs dstack-node 0.8 or later, and a policy that it can read',
+  );
+}
 
 const reason = z
   .object({

@@ -14,8 +14,9 @@ import type {
 import { boundedAppEpochs } from '../app-epochs.js';
 import { contractAdvice, type RefusedEpochs } from '../contract-advice.js';
 import type { SeenRevision } from '../seen-revision.js';
+import type { SignOfRoot } from '../sign-of-root.js';
 import type { Failover } from './failover.js';
-import { FileCalls, fileRootsResponse } from './file-calls.js';
+import { FileCalls, fileRootsResponse, signOfRootIn } from './file-calls.js';
 import { SharedRequests } from './shared-requests.js';
 import { withOriginsOnly } from './shown-text.js';
 import { appEpochResponse, authorizeCall, bootAuthCall, currentRootResponse, hasFileCalls } from './webhook-calls.js';
@@ -83,6 +84,11 @@ export interface WebhookOptions {
   readonly now?: () => number;
 }
 
+interface WebhookPolicy extends AppAuthorizer, KeyNames {
+  /** Another party's service can name a root, but lists no applications. @throws PolicyError BACKEND_… */
+  signOfRoot(): Promise<SignOfRoot>;
+}
+
 /**
  * Asks an auth API for each decision (notes/kms.md section 15, notes/epochs.md section 8). No redirects, no
  * caching, and any failure is a refusal. Identical requests are sent one at a time.
@@ -100,7 +106,7 @@ export function createWebhookPolicy({
   timeoutMs = DEFAULT_TIMEOUT_MS,
   peerShare = 0.25,
   now,
-}: WebhookOptions): AppAuthorizer & KeyNames {
+}: WebhookOptions): WebhookPolicy {
   const exchange = createWebhookExchange(url, version, timeoutMs, onAnswer, ca, seen, failover);
   const requests = new SharedRequests();
   const file = new FileCalls(exchange);
@@ -170,6 +176,13 @@ export function createWebhookPolicy({
       if ((await generation()) === 'bootAuth') return undefined;
       const response = await exchange('', null);
       return hasFileCalls(response) ? response.read(fileRootsResponse) : response.read(currentRootResponse);
+    },
+    async signOfRoot() {
+      const response = await exchange('', null);
+      if (hasFileCalls(response) || file.areInForce) return signOfRootIn(response);
+      // The older calls know no roots, and a service with only those need not describe itself.
+      if ([404, 405].includes(response.status) && (await generation()) === 'bootAuth') return null;
+      return response.read(currentRootResponse) === undefined ? null : 'root';
     },
     // A decision comes before this question, and has found out which service answers.
     exists: async (appId, name) => !file.areInForce || file.exists(appId, name),
