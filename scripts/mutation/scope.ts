@@ -69,11 +69,12 @@ export const KEY_AREAS: Readonly<Record<string, Area>> = {
     sources: [
       'src/kms/policy/file/{file-policy,file-epochs,*-denial-reasons,identity-names}.ts',
       'src/kms/policy/webhook/{webhook-policy,webhook-calls,webhook-exchange,webhook-generation,file-calls}.ts',
-      'src/kms/policy/chain/{verdict,requests,quorum}.ts',
+      'src/kms/policy/chain/{verdict,requests,quorum,round,voter}.ts',
+      'src/cli/chain/newest-view.ts',
     ],
     tests: [
       'test/kms/policy/file/{file-decisions,gpu-denial-reasons,identity-names}.test.ts',
-      'test/kms/policy/chain/{quorum-order,requests,verdict}.test.ts',
+      'test/kms/policy/chain/{chain,quorum-order,requests,stuck-provider,verdict}.test.ts',
       'test/kms/policy/webhook/{service-changes,webhook-decisions}.test.ts',
     ],
   },

@@ -11,6 +11,7 @@ import { cancelAdditions, cancelRoot } from './cancellations.js';
 import { readSafeFile } from './explain.js';
 import { type Inputs, readInputs } from './inputs.js';
 import { NO_IMPLEMENTATION, registerImplementation } from './new-application.js';
+import { atNewestBlock } from './newest-view.js';
 import { comingRows, compareNextRow, warnOfLapses } from './next-epoch.js';
 import type { ChainAction, ChainOptions } from './options.js';
 import { checkOwner } from './owners.js';
@@ -34,7 +35,7 @@ export async function runChainCommand(
   const batch = options.explain === undefined ? null : await readSafeFile(options.explain);
   return usingChain(new Chain(inputs.config, { environment, waitMs: RATE_LIMIT_MS }), async (chain) => {
     const review = action === 'check' && batch === null ? await reviewChain(chain) : null;
-    return chain.with(async (view) => {
+    return atNewestBlock(chain, async (view) => {
       const plan = new Plan(view, chain.quorum, options.appId);
       if (batch !== null) return kmsRows(plan).then(() => reportOnFile(plan, batch));
       if (review !== null) plan.note('ok', 'contract', review.summary);

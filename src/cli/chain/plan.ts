@@ -1,5 +1,6 @@
 import { type AbiValue, type Call, contractFunction, type Hex } from '../../kms/policy/chain/abi.js';
-import type { Chain, View } from '../../kms/policy/chain/chain.js';
+import type { View } from '../../kms/policy/chain/block.js';
+import type { Chain } from '../../kms/policy/chain/chain.js';
 import type { Quorum } from '../../kms/policy/chain/quorum.js';
 import { PolicyError } from '../../lib/errors/policy-error.js';
 import { CommandError } from '../../lib/errors/command-error.js';

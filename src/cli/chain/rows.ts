@@ -1,5 +1,5 @@
 import { type Call, contractFunction, type Hex } from '../../kms/policy/chain/abi.js';
-import type { View } from '../../kms/policy/chain/chain.js';
+import type { View } from '../../kms/policy/chain/block.js';
 import { APP } from '../../kms/policy/chain/functions.js';
 import { currentRoot, verifyContract } from '../../kms/policy/chain/kms-contract.js';
 import { type List, LISTS } from './known-calls.js';

@@ -35,6 +35,8 @@ export interface HttpRequest extends PooledRequest {
    * only a request without a body goes on.
    */
   readonly failsOver?: boolean;
+  /** For servers that report a rate limit in the body of a status 200. `request` then treats that response as a 429. */
+  readonly isRateLimit?: (body: Buffer) => boolean;
   /** For hosts that limit by client address: a 429, or a 503 with `Retry-After`, pauses all requests to the host. */
   readonly rateLimit?: {
     /** Milliseconds within which attempts may start; 0 fails at once while the host is paused. */
@@ -127,7 +129,9 @@ export class HttpClient {
         const response = await withDeadline(leftMs, request, (deadline) =>
           exchangeWithAny(pool, url, request, deadline, read),
         );
-        const pauseMs = pauseAfter(response.status, retryAfterMs(response.headers, Date.now()), attempt);
+        const { status, body } = response;
+        const isLimited = status === 200 && Buffer.isBuffer(body) && request.isRateLimit?.(body) === true;
+        const pauseMs = pauseAfter(isLimited ? 429 : status, retryAfterMs(response.headers, Date.now()), attempt);
         if (pauseMs === null) return response;
         notBefore = performance.now() + pauseMs;
         if (rateLimit !== undefined) queue.pause(pauseMs);

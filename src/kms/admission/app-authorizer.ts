@@ -44,6 +44,8 @@ export interface Authorization {
   readonly gatewayAppId: string;
   /** Which version of the policy decided, for the audit log; missing where it has none. */
   readonly policyVersion?: string | undefined;
+  /** Under a contract: the head of each endpoint that voted for the decision, for the audit log. */
+  readonly policyHeads?: readonly { readonly endpoint: string; readonly block: number; readonly hash: string }[];
   /** Missing where the policy has no numbers. */
   readonly policyRevision?: number | undefined;
   /** Missing where the policy knows only one generation. */

@@ -39,6 +39,7 @@ export function releaseMembers(
     ...(platform.kind === 'gcp-tdx' ? { gcpProject: bootInfo.gcpProject } : {}),
     evidence: evidenceDigest(verified).text,
     policy: policyVersion,
+    ...(admission.policyHeads === undefined ? {} : { policyHeads: admission.policyHeads }),
     ...(policyRevision === undefined ? {} : { policyRevision }),
     ...(keyEpochs.rootEpoch === 0 && keyEpochs.appEpoch === 0 ? {} : keyEpochs),
     ...(leakedAppEpoch === undefined ? {} : { leakedAppEpoch }),

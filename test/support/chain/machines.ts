@@ -54,11 +54,7 @@ export function steppedPolicy(
   environment: NodeJS.ProcessEnv = {},
 ): (seconds?: number) => ChainPolicy {
   let now = 0;
-  const sleep = async (ms: number): Promise<void> => {
-    // Longer pauses wait for slow endpoints, and a busy machine must not change who answers in time.
-    if (ms > 250) await new Promise((resolve) => setTimeout(resolve, 30_000).unref());
-    else now += ms;
-  };
+  const sleep = async (ms: number): Promise<void> => void (now += ms);
   const policy = createChainPolicy(chainOf(chainTable.parse({ timeout: 30, ...settings })), {
     clock,
     environment,

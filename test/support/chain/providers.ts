@@ -9,18 +9,43 @@ export function metered(node: Behaviour, plan: { credits: number }): Behaviour {
   return async (request) => (plan.credits-- > 0 ? node(request) : 402);
 }
 
-/** Serves `limit` requests in each period. */
-export function rateLimited(node: Behaviour, limit: number, periodMs: number, sendsRetryAfter: boolean): Behaviour {
+/** Serves `limit` requests in each period. @param refusal what the others get */
+export function rateLimited(node: Behaviour, limit: number, periodMs: number, refusal: Awaited<ReturnType<Behaviour>>): Behaviour {
   let [until, served] = [0, 0];
   return async (request) => {
     if (performance.now() >= until) [until, served] = [performance.now() + periodMs, 0];
     if (served++ < limit) return node(request);
-    return sendsRetryAfter ? { status: 429, headers: { 'retry-after': '1' } } : 429;
+    return refusal;
   };
 }
 
 export function distant(node: Behaviour, roundTripMs: number): Behaviour {
   return (request) => delay(roundTripMs).then(() => node(request));
+}
+
+/** Stays at a head, at a finalized block, or at both. For null it follows the node. */
+export function stuckAt(node: Node, head: number | null, finalized: number | null): Node {
+  return async (request) => {
+    const [block] = request.params;
+    if (request.method === 'eth_call' && head !== null && finalized !== null) {
+      const isUnknown = (await headOf(node)) - (await blocksBehind(node, request)) > head;
+      if (isUnknown) return { error: { code: -32_000, message: 'header for hash not found' } };
+    }
+    if (request.method !== 'eth_getBlockByNumber') return node(request);
+    if (head !== null && Number(block) > head) return { result: null };
+    const number = block === 'latest' ? head : block === 'finalized' ? finalized : null;
+    return node(number === null ? request : { ...request, params: [`0x${number.toString(16)}`, false] });
+  };
+}
+
+/** Gives its blocks numbers that the chain has not reached. */
+export function inventing(node: Behaviour): Behaviour {
+  return async (request) => {
+    const response = await node(request);
+    const { result } = response as { result?: { number?: string } | null };
+    if (result?.number === undefined) return response;
+    return { result: { ...result, number: `0x${(Number(result.number) + 1_000_000).toString(16)}` } };
+  };
 }
 
 async function blocksBehind(node: Node, { params }: RpcRequest): Promise<number> {

@@ -5,6 +5,7 @@ import { Chain } from '../../../kms/policy/chain/chain.js';
 import type { Hex } from '../../../kms/policy/chain/abi.js';
 import { hex } from '../../../lib/encoding/hex.js';
 import { messageChain } from '../../../lib/errors/base.js';
+import { atNewestBlock } from '../../chain/newest-view.js';
 import { listedIn } from '../../chain/rows.js';
 import { callOnboard } from '../../kms/onboard-client.js';
 import { readMachines } from '../folder/machines.js';
@@ -33,7 +34,7 @@ export async function listsOf(run: Run, epoch: number): Promise<NextLists> {
   if (authApi.type !== 'chain') return { options: '', isComplete: true };
   const used = await entriesInUse(run);
   return usingChain(new Chain(authApi, { environment: process.env }), (chain) =>
-    chain.with(async (view) => {
+    atNewestBlock(chain, async (view) => {
       const needed = await listedIn(view, epoch - 1, used);
       const present = await listedIn(view, epoch, used);
       return { options: needed.join(' '), isComplete: needed.every((entry) => present.includes(entry)) };

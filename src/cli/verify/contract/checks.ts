@@ -15,6 +15,11 @@ import { AppraisalError } from '../../../lib/errors/appraisal-error.js';
 import { PolicyError } from '../../../lib/errors/policy-error.js';
 import type { Machine, Standing } from './standing.js';
 
+export interface PlacedStanding extends Standing {
+  /** Such as "block 12 of chain 1". */
+  readonly place: string;
+}
+
 const HASH_BYTES = 32;
 const INSTANCE_ID_BYTES = 20;
 
@@ -26,7 +31,7 @@ export async function withContract(
   given: Findings,
   request: Request,
   appId: Hex,
-  ask: (machine: Machine) => Promise<Standing>,
+  ask: (machine: Machine) => Promise<PlacedStanding>,
 ): Promise<Findings> {
   if (checkOf(given.checks, 'hardware').refusal !== null) return given;
   const found = given.confirmed === null ? given : await withIdentity(given, given.confirmed, request, appId);
@@ -88,7 +93,7 @@ function machineOf({ checks, confirmed }: Findings, appId: Hex): Machine | Refus
   return { verified, info, root: root === null ? null : `0x${hex(root)}` };
 }
 
-function checksOf(standing: Standing, { root }: Machine, found: Findings): readonly Check[] {
+function checksOf(standing: PlacedStanding, { root }: Machine, found: Findings): readonly Check[] {
   const { version, image, refusal } = standing;
   const isInImage = root === 'in the image';
   return [

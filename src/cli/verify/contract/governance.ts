@@ -1,7 +1,6 @@
 // Reads the owners of the contracts, the delay of their timelocks, and the operations that are waiting.
 import { contractFunction, type Hex, ZERO_ADDRESS } from '../../../kms/policy/chain/abi.js';
-import type { Block } from '../../../kms/policy/chain/block.js';
-import type { View } from '../../../kms/policy/chain/chain.js';
+import type { Block, View } from '../../../kms/policy/chain/block.js';
 import type { Quorum } from '../../../kms/policy/chain/quorum.js';
 import { PolicyError } from '../../../lib/errors/policy-error.js';
 import { accountOf, delayOf, thresholdOf } from '../../chain/accounts.js';
@@ -31,6 +30,13 @@ export interface Governance {
   readonly gaps: readonly string[];
 }
 
+const UNKNOWN: Ownership = { owner: { kind: 'unknown' }, pendingOwner: null };
+
+/** For a chain whose newest block no quorum has. An older block could lack a change that is waiting. */
+export function unreadGovernance({ message }: PolicyError): Governance {
+  return { kms: UNKNOWN, application: UNKNOWN, waiting: [], gaps: [`the owners could not be read: ${message}`] };
+}
+
 /** A failure of the providers becomes a gap, because the verdict does not rest on any of this. */
 export async function readGovernance({ head, config }: View, quorum: Quorum, appId: Hex): Promise<Governance> {
   const { kmsContract } = config;
@@ -41,9 +47,8 @@ export async function readGovernance({ head, config }: View, quorum: Quorum, app
       gaps.push(`${subject} could not be read: ${error.message}`);
       return null;
     });
-  const unknown = { owner: { kind: 'unknown' }, pendingOwner: null } as const;
-  const kms = (await attempt('the owner of DstackKms', ownershipOf(head, kmsContract))) ?? unknown;
-  const application = (await attempt("the application's owner", ownershipOf(head, appId))) ?? unknown;
+  const kms = (await attempt('the owner of DstackKms', ownershipOf(head, kmsContract))) ?? UNKNOWN;
+  const application = (await attempt("the application's owner", ownershipOf(head, appId))) ?? UNKNOWN;
 
   const timelocks = new Timelocks(head, quorum);
   const waiting: WaitingChange[] = [];

@@ -1,6 +1,7 @@
 // Tells a mistake in the options from an outage, which a later attempt could outlast.
 import { accessTo } from '../../../kms/policy/chain/access.js';
-import type { Chain, View } from '../../../kms/policy/chain/chain.js';
+import type { View } from '../../../kms/policy/chain/block.js';
+import type { Chain } from '../../../kms/policy/chain/chain.js';
 import { KMS } from '../../../kms/policy/chain/functions.js';
 import { readQuantity } from '../../../kms/policy/chain/votes.js';
 import { readJson } from '../../../lib/encoding/json.js';
@@ -12,10 +13,11 @@ import { PolicyError } from '../../../lib/errors/policy-error.js';
  * @throws CommandError USAGE
  */
 export async function assertRightPlace(chain: Chain): Promise<PolicyError | null> {
-  const { rpcUrls, chainId, quorum } = chain.config;
+  const { rpcUrls, chainId, kmsContract, quorum } = chain.config;
   const served = Promise.all(rpcUrls.map((_url, index) => chainIdAt(chain, index)));
   try {
-    await chain.with(assertDstackKms);
+    const { answer: mistake } = await chain.agreed({ subject: 'the contract', read: mistakeIn });
+    if (mistake !== null) throw new CommandError('USAGE', `--contract ${kmsContract} ${mistake}`);
     return null;
   } catch (error) {
     if (!(error instanceof PolicyError)) throw error;
@@ -27,16 +29,14 @@ export async function assertRightPlace(chain: Chain): Promise<PolicyError | null
   }
 }
 
-async function assertDstackKms({ head, config: { kmsContract, chainId } }: View): Promise<void> {
-  const mistake = (reason: string): Error => new CommandError('USAGE', `--contract ${kmsContract} ${reason}`);
+/** Says what is wrong with the address of the contract; null if it is that of a DstackKms. */
+async function mistakeIn({ head, config: { kmsContract, chainId } }: View): Promise<string | null> {
   if ((await head.probe(kmsContract, KMS.gatewayAppId)) === null)
-    throw mistake(
-      (await head.hasCode(kmsContract))
-        ? 'is not a DstackKms; if it is the contract of the application, give it as --app-id'
-        : `is no contract on chain ${chainId}`,
-    );
-  if ((await head.probe(kmsContract, KMS.proxiableUUID)) !== null)
-    throw mistake('is the implementation of a DstackKms; give the address of its proxy');
+    return (await head.hasCode(kmsContract))
+      ? 'is not a DstackKms; if it is the contract of the application, give it as --app-id'
+      : `is no contract on chain ${chainId}`;
+  const isImplementation = (await head.probe(kmsContract, KMS.proxiableUUID)) !== null;
+  return isImplementation ? 'is the implementation of a DstackKms; give the address of its proxy' : null;
 }
 
 /** null for any failure, whose text could quote the provider's key. */

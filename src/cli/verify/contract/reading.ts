@@ -3,15 +3,17 @@ import type { AnswerOptions } from '../../../attestation/verdict/request.js';
 import { readExpected } from '../../../attestation/verdict/expected-values.js';
 import type { Expected } from '../../../attestation/verdict/options.js';
 import type { Hex } from '../../../kms/policy/chain/abi.js';
-import { Chain, type View } from '../../../kms/policy/chain/chain.js';
+import type { View } from '../../../kms/policy/chain/block.js';
+import { Chain } from '../../../kms/policy/chain/chain.js';
 import { hex } from '../../../lib/encoding/hex.js';
 import { CommandError } from '../../../lib/errors/command-error.js';
-import type { PolicyError } from '../../../lib/errors/policy-error.js';
+import { PolicyError } from '../../../lib/errors/policy-error.js';
 import { type ChainPlace, configOfOptions } from '../../chain/config-of-options.js';
-import { withContract } from './checks.js';
-import { readGovernance } from './governance.js';
+import { atNewestBlock } from '../../chain/newest-view.js';
+import { type PlacedStanding, withContract } from './checks.js';
+import { readGovernance, unreadGovernance } from './governance.js';
 import { type ContractReport, reportOf } from './report.js';
-import { askContract, type Machine, type Standing } from './standing.js';
+import { type Machine, standingOf } from './standing.js';
 import { assertRightPlace } from './place.js';
 
 /** Milliseconds for which one request waits out a rate limit. Visitors often use free endpoints. */
@@ -38,7 +40,7 @@ export class ContractReading {
         'to ask a contract, give all of --contract, --chain-id, --app-id, and --rpc-url or ETH_RPC_URL',
       );
     this.#appId = `0x${hex(appId)}`;
-    this.#chain = new Chain(config, { environment, clock, waitMs: RATE_LIMIT_MS, isPatient: true });
+    this.#chain = new Chain(config, { environment, clock, waitMs: RATE_LIMIT_MS });
   }
 
   /**
@@ -56,22 +58,29 @@ export class ContractReading {
     };
   }
 
-  /** The contracts' owners and waiting changes at the block of the verdict; null if no block gave a verdict. */
+  /** The contracts' owners and waiting changes at the newest block; null if the chain gave no verdict. */
   async report(): Promise<ContractReport | null> {
-    const view = this.#decidedAt;
-    return view && reportOf(view, this.#appId, await readGovernance(view, this.#chain.quorum, this.#appId));
+    const [chain, appId, decidedAt] = [this.#chain, this.#appId, this.#decidedAt];
+    if (decidedAt === null) return null;
+    try {
+      return await atNewestBlock(chain, async (view) =>
+        reportOf(view, appId, await readGovernance(view, chain.quorum, appId)),
+      );
+    } catch (error) {
+      if (!(error instanceof PolicyError)) throw error;
+      return reportOf(decidedAt, appId, unreadGovernance(error));
+    }
   }
 
   close(): Promise<void> {
     return this.#chain.close();
   }
 
-  async #ask(machine: Machine): Promise<Standing> {
+  async #ask(machine: Machine): Promise<PlacedStanding> {
     if (this.#outage !== null) throw this.#outage;
-    return this.#chain.with(async (view) => {
-      const standing = await askContract(view, machine);
-      this.#decidedAt = view;
-      return standing;
-    });
+    const { answer, voters } = await this.#chain.agreed(standingOf(machine));
+    const { view } = voters[0];
+    this.#decidedAt = view;
+    return { ...answer, place: `block ${view.head.header.number} of chain ${view.config.chainId}` };
   }
 }

@@ -1,6 +1,6 @@
 // The contracts' governance, for people and for `--json`.
 import type { Hex } from '../../../kms/policy/chain/abi.js';
-import type { View } from '../../../kms/policy/chain/chain.js';
+import type { View } from '../../../kms/policy/chain/block.js';
 import { utc } from '../../chain/describe.js';
 import { type Governance, type Owner, type Ownership, ownersIn } from './governance.js';
 

@@ -1,6 +1,5 @@
 import type { Hex } from '../../../kms/policy/chain/abi.js';
-import type { Block } from '../../../kms/policy/chain/block.js';
-import type { View } from '../../../kms/policy/chain/chain.js';
+import type { Block, View } from '../../../kms/policy/chain/block.js';
 import { KMS } from '../../../kms/policy/chain/functions.js';
 import { blockNumbers, currentRoot } from '../../../kms/policy/chain/kms-contract.js';
 import { AppraisalError } from '../../../lib/errors/appraisal-error.js';

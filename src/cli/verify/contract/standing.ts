@@ -3,10 +3,10 @@ import { type BootInfo, tcbStatusForPolicy } from '../../../attestation/evidence
 import type { VerifiedAttestation } from '../../../attestation/evidence/verified.js';
 import { judgeFirmware } from '../../../attestation/sev-snp/firmware.js';
 import { contractFunction, type Hex } from '../../../kms/policy/chain/abi.js';
-import type { Block } from '../../../kms/policy/chain/block.js';
-import type { View } from '../../../kms/policy/chain/chain.js';
+import type { Block, View } from '../../../kms/policy/chain/block.js';
 import { APP, KMS } from '../../../kms/policy/chain/functions.js';
 import { currentRoot, snpMinimum } from '../../../kms/policy/chain/kms-contract.js';
+import type { Question } from '../../../kms/policy/chain/round.js';
 import { decide, type Denial, type Verdict } from '../../../kms/policy/chain/verdict.js';
 import { printableJson } from '../../../lib/encoding/printable.js';
 import { type AppraisalCode, AppraisalError } from '../../../lib/errors/appraisal-error.js';
@@ -24,8 +24,6 @@ export interface Machine {
 
 /** Each objection is null where the contract allows the value. */
 export interface Standing {
-  /** Such as "block 12 of chain 1". */
-  readonly place: string;
   readonly version: AppraisalError | null;
   readonly image: AppraisalError | null;
   readonly root: AppraisalError | null;
@@ -36,16 +34,23 @@ export interface Standing {
 const REQUIRES_TCB = contractFunction<[], boolean>('requireTcbUpToDate()', 'bool')();
 const REQUIRES_TICKET = contractFunction<[], boolean>('requireLaunchTicket()', 'bool')();
 
-/** @throws PolicyError if the chain cannot be read */
-export async function askContract(view: View, machine: Machine): Promise<Standing> {
+/** Endpoints must agree on the code of each objection. Its words may name their blocks. */
+export function standingOf(machine: Machine): Question<Standing> {
+  return {
+    subject: 'the verdict',
+    read: (view) => askContract(view, machine),
+    voteOf: ({ version, image, root, refusal }) => [version, image, root, refusal].map((objection) => objection?.code),
+  };
+}
+
+async function askContract(view: View, machine: Machine): Promise<Standing> {
   const { tcbStatus, objection } = await firmwareOf(view, machine.verified);
   const [verdict, root] = await Promise.all([
     decideNow(view, { ...machine.info, tcbStatus }),
     machine.root === 'in the image' ? null : rootObjection(view, machine.root),
   ]);
   const causes = verdict.isAllowed ? { version: null, image: null, refusal: null } : await causesOf(view, verdict);
-  const place = `block ${view.head.header.number} of chain ${view.config.chainId}`;
-  return { ...causes, place, root, refusal: causes.refusal ?? root ?? objection };
+  return { ...causes, root, refusal: causes.refusal ?? root ?? objection };
 }
 
 /** A KMS serves by the epochs of the confirmed block. A visitor also demands those of the head, which may be later. */

@@ -1,4 +1,5 @@
 import { FormatError, tryRead } from '../../../lib/errors/format-error.js';
+import type { ChainConfig } from '../../config/chain-config.js';
 import { type Call, type Hex, revertReason } from './abi.js';
 import { SharedResults } from './shared-results.js';
 import { couldNotAsk, type Quorum } from './quorum.js';
@@ -10,28 +11,38 @@ const GAS = `0x${(2_000_000).toString(16)}`;
 /** The code of an account that delegates to a contract begins with this (EIP-7702). */
 const DELEGATION = '0xef0100';
 
-/** What a quorum says that a call did. `reason` is "" for a revert without data. */
+/** The two blocks that decide; they may be the same. */
+export interface View {
+  readonly config: ChainConfig;
+  readonly head: Block;
+  readonly confirmed: Block;
+}
+
+/** Whose word a block takes: that of one endpoint, or of a quorum. */
+export type Witness = Pick<Quorum, 'agreed'>;
+
+/** What a call did. `reason` is "" for a revert without data. */
 export type Outcome<T> =
   | { readonly kind: 'returned'; readonly value: T }
   | { readonly kind: 'reverted' | 'malformed'; readonly reason: string };
 
-/** The state at one block hash, which never changes. Methods throw `couldNotAsk` without a quorum. */
+/** The state at one block hash, which never changes. Methods throw what the witness throws. */
 export class Block {
   readonly header: Header;
-  readonly #quorum: Quorum;
+  readonly #witness: Witness;
   readonly #results: SharedResults;
   readonly #at: object;
 
-  constructor(header: Header, quorum: Quorum, now: () => number) {
+  constructor(header: Header, witness: Witness, now: () => number) {
     this.header = header;
-    this.#quorum = quorum;
+    this.#witness = witness;
     this.#results = new SharedResults(now);
     this.#at = { blockHash: header.hash, requireCanonical: true };
   }
 
   call<T>(to: Hex, call: Call<T>): Promise<Outcome<T>> {
     return this.#results.get(to + call.data, async (): Promise<Outcome<T>> => {
-      const { reverted, data } = await this.#quorum.agreed(this.#subject(call), (endpoint, isAwaited) =>
+      const { reverted, data } = await this.#witness.agreed(this.#subject(call), (endpoint, isAwaited) =>
         endpoint.ask('eth_call', [{ to, data: call.data, gas: GAS }, this.#at], readCall, isAwaited),
       );
       if (reverted) return { kind: 'reverted', reason: revertReason(data) };
@@ -66,7 +77,7 @@ export class Block {
   /** A delegated account has code, and still obeys its key. */
   accountKind(address: Hex): Promise<'key' | 'delegated' | 'contract'> {
     return this.#results.get(address, () =>
-      this.#quorum.agreed(`the code of ${address}`, (endpoint, isAwaited) =>
+      this.#witness.agreed(`the code of ${address}`, (endpoint, isAwaited) =>
         endpoint.ask('eth_getCode', [address, this.#at], (response) => kindOf(readBytes(response)), isAwaited),
       ),
     );

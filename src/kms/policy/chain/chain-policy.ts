@@ -4,13 +4,16 @@ import type { AppAuthorizer, Authorization, CurrentRoot, PolicyAdvice } from '..
 import { SYSTEM_TIMING } from '../../../lib/async/timing.js';
 import type { Problem } from '../../readiness/readiness.js';
 import { isAboutEntry } from '../contract-advice.js';
-import type { Chain, ChainSurroundings, View } from './chain.js';
+import type { View } from './block.js';
+import type { Chain, ChainSurroundings } from './chain.js';
 import type { Endpoint } from './endpoint.js';
+import type { PublishedRoot } from './kms-contract.js';
 import { endingPins, refusedPins } from './pin-problems.js';
 import { PublicResults } from './public-results.js';
 import type { DecisionRequest } from './requests.js';
 import type * as Reader from './reader.js';
 import type { ChainReview } from './review.js';
+import { type Agreement, confirmedByAll, type Round } from './round.js';
 import type { Denial } from './verdict.js';
 
 /** `info`, `appEpoch` and `assertUsable` decide no release, so they are answered as by `forAnybody`. */
@@ -21,6 +24,8 @@ export interface ChainPolicy extends AppAuthorizer {
   assertUsable(): Promise<void>;
   /** @throws as `assertUsable` */
   review(): Promise<ChainReview>;
+  /** `kmsInfo` by the newest blocks; null while it names no key. @throws as `assertUsable` */
+  publishedRoot(): Promise<PublishedRoot | null>;
   endpoints(): readonly Endpoint[];
   /** About pinned CAs that end soon, or no longer vouch for their endpoint. Sends nothing. */
   warnings(): readonly Problem[];
@@ -32,19 +37,20 @@ export interface ChainPolicyOptions extends ChainSurroundings {
   readonly peerShare?: number;
 }
 
-type Read<T> = (reader: typeof Reader, view: View) => Promise<T>;
+type Read<T> = (reader: typeof Reader, round: Round) => Promise<T>;
 
 /** One way of reading the chain. */
 interface Source {
   ask<T>(key: string, read: Read<T>, isGood?: (result: T) => boolean): Promise<T>;
-  /** Told what the blocks say of the roots. */
-  sawRoots(roots: CurrentRoot | undefined, view: View): void;
+  /** Told what a quorum says of the roots. */
+  sawRoots(sighting: Sighting): void;
 }
 
 /** The roots that a source has found last, and the blocks that had them. */
 interface Sighting {
   readonly roots: string;
-  readonly view: View;
+  readonly round: Round;
+  readonly confirmedBlock: number;
 }
 
 /** Decides by the DstackKms contract (spec/chain.md). The ABI library is loaded by this call, not with this module. */
@@ -69,45 +75,50 @@ export function createChainPolicy(
   const followRelease = (): void => {
     if (byPublic === undefined || byRelease === undefined || !overtakes(byRelease, byPublic)) return;
     followed = byPublic = byRelease;
-    readers?.publicResults.follow(followed.view);
+    readers?.publicResults.follow(followed.round);
   };
   const older: Source = {
     async ask(key, read, isGood) {
       const { reader, publicResults } = await loaded;
-      const get = () => publicResults.get(key, (view) => read(reader, view), isGood);
+      const get = () => publicResults.get(key, (round) => read(reader, round), isGood);
       const before = followed;
       const result = await get();
       return followed === before ? result : get();
     },
-    sawRoots(roots, view) {
-      byPublic = sighting(roots, view);
+    sawRoots(sighting) {
+      byPublic = sighting;
       if (byRelease !== undefined && !overtakes(byPublic, byRelease)) return followRelease();
       byRelease = byPublic;
-      readers?.chain.forgetView();
+      readers?.chain.forgetRound();
     },
   };
   const fresh: Source = {
     ask: (key, read) =>
-      loaded.then(({ reader, chain }) => chain.with((view) => view.results.get(key, () => read(reader, view)))),
-    sawRoots(roots, view) {
-      byRelease = sighting(roots, view);
+      loaded.then(({ reader, chain }) => chain.with((round) => round.results.get(key, () => read(reader, round)))),
+    sawRoots(sighting) {
+      byRelease = sighting;
       followRelease();
     },
   };
   const advice = new WeakMap<Error, PolicyAdvice>();
   const common: Pick<AppAuthorizer, 'development' | 'appEpoch' | 'appRootEpoch' | 'info' | 'advise'> = {
     development: false,
-    appEpoch: (appId, sender) =>
-      loaded.then(({ reader, publicResults }) =>
-        publicResults.aboutApp(
-          appId,
-          sender,
-          async (view) => (await reader.generationAt(view, view.confirmed)).rootCount > 0,
-          (view) => reader.appEpoch(view, appId),
-        ),
-      ),
+    async appEpoch(appId, sender) {
+      const { reader, publicResults } = await loaded;
+      const epoch = await publicResults.aboutApp(
+        appId,
+        sender,
+        { subject: 'the roots', read: async (view) => (await reader.generationAt(view, view.confirmed)).rootCount > 0 },
+        { subject: "the application's epoch", read: (view) => reader.appEpoch(view, appId) },
+      );
+      return epoch ?? 0;
+    },
     appRootEpoch: async () => undefined,
-    info: () => older.ask('info', ({ publicInfo }, view) => publicInfo(view)),
+    info: () =>
+      older.ask('info', async ({ publicFacts, publicInfo }, round) => {
+        const found = await round.agreed({ subject: 'the contract', read: publicFacts });
+        return publicInfo(config, found.answer, confirmedByAll(found));
+      }),
     advise: (_as, _info, refusal) => advice.get(refusal) ?? { reasons: [], changes: [], allowsImage: false },
   };
   return {
@@ -115,10 +126,11 @@ export function createChainPolicy(
     ...decisions(config, fresh, advice),
     forAnybody: { ...common, ...decisions(config, older, advice) },
     assertUsable: () =>
-      older.ask('usable', async ({ verifyContract, generationAt }, view) => {
+      answerOf(older, 'the contract', async ({ verifyContract, generationAt }, view) => {
         await Promise.all([verifyContract(view), generationAt(view, view.head)]);
       }),
-    review: () => loaded.then(({ reader, chain }) => reader.tryChain(chain)),
+    review: () => loaded.then(({ reader, chain }) => reader.reviewChain(chain)),
+    publishedRoot: () => answerOf(fresh, 'kmsInfo', ({ publishedRoot }, view) => publishedRoot(view)),
     endpoints: () => endpoints,
     warnings: () => [...refusedPins(config, readers?.chain.lines ?? []), ...endingPins(config, Date.now())],
     close: () => loaded.then(({ chain }) => chain.close()),
@@ -127,29 +139,35 @@ export function createChainPolicy(
 
 function decisions(
   config: ChainConfig,
-  { ask, sawRoots }: Source,
+  source: Source,
   advice: WeakMap<Error, PolicyAdvice>,
 ): Omit<AppAuthorizer, 'development' | 'appEpoch' | 'appRootEpoch' | 'info' | 'advise'> {
+  const { ask, sawRoots } = source;
   const authorize = async (request: DecisionRequest): Promise<Authorization> => {
-    const verdict = await ask(
+    const { answer: verdict, voters } = await ask(
       JSON.stringify(request),
-      async ({ decide }, view) => {
-        const found = await decide(view, request);
-        if (found.isAllowed) sawRoots(found.authorization.epochs, view);
+      async ({ decide }, round) => {
+        const found = await round.agreed({
+          subject: 'the decision',
+          read: (view) => decide(view, request),
+          // Refusals agree whatever their reasons are.
+          voteOf: (answer) => answer.isAllowed && answer.authorization,
+        });
+        if (found.answer.isAllowed) sawRoots(sightingOf(found.answer.authorization.epochs, round, found));
         return found;
       },
-      ({ isAllowed }) => isAllowed,
+      ({ answer }) => answer.isAllowed,
     );
-    if (verdict.isAllowed) return verdict.authorization;
+    if (verdict.isAllowed) return { ...verdict.authorization, ...headsOf(voters) };
     const refusal = new PolicyError('NOT_REGISTERED', verdict.reason || 'refused without a reason');
     advice.set(refusal, chainAdvice(refusal, request, verdict));
     throw refusal;
   };
   const root = (): Promise<CurrentRoot | undefined> =>
-    ask('root', async ({ currentRoot }, view) => {
-      const found = await currentRoot(view);
-      sawRoots(found, view);
-      return found;
+    ask('root', async ({ currentRoot }, round) => {
+      const found = await round.agreed({ subject: 'the current root', read: currentRoot });
+      sawRoots(sightingOf(found.answer, round, found));
+      return found.answer;
     });
   let isLegacy = config.nitroDeviceId === 'legacy';
   return {
@@ -158,12 +176,13 @@ function decisions(
     currentRoot: root,
     epochSource: {
       kind: 'monotonic',
-      unconfirmedRoot: () => ask('root at the head', ({ currentRoot }, view) => currentRoot(view, view.head)),
+      unconfirmedRoot: () =>
+        answerOf(source, 'the root at the head', ({ currentRoot }, view) => currentRoot(view, view.head)),
     },
     hasEpochs: () => root().then(Boolean, () => false),
-    sevSnpTcbRequirements: () => ask('minimum', ({ snpMinimum }, view) => snpMinimum(view)),
+    sevSnpTcbRequirements: () => answerOf(source, 'the minimum firmware', ({ snpMinimum }, view) => snpMinimum(view)),
     async usesLegacyDeviceIds() {
-      isLegacy = await ask('legacy', async ({ usesLegacyDeviceIds, generationAt }, view) =>
+      isLegacy = await answerOf(source, 'the kind of device ids', async ({ usesLegacyDeviceIds, generationAt }, view) =>
         usesLegacyDeviceIds(view, await generationAt(view, view.confirmed)),
       ).catch(() => isLegacy);
       return isLegacy;
@@ -171,12 +190,32 @@ function decisions(
   };
 }
 
-function sighting(roots: CurrentRoot | undefined, view: View): Sighting {
-  return { roots: `${roots?.rootEpochHash} ${roots?.latestRootEpochHash}`, view };
+/** A value on all of which a quorum agrees. @param subject is also the key under which callers share it */
+function answerOf<T>(
+  source: Source,
+  subject: string,
+  read: (reader: typeof Reader, view: View) => Promise<T>,
+): Promise<T> {
+  return source.ask(subject, async (reader, round) => {
+    const { answer } = await round.agreed({ subject, read: (view) => read(reader, view) });
+    return answer;
+  });
+}
+
+function headsOf(voters: Agreement<unknown>['voters']): Pick<Authorization, 'policyVersion' | 'policyHeads'> {
+  const policyHeads = voters.map(({ origin, view }) => {
+    const { number, hash } = view.head.header;
+    return { endpoint: origin, block: number, hash: hash.slice(2) };
+  });
+  return { policyVersion: policyHeads[0]?.hash, policyHeads };
+}
+
+function sightingOf(roots: CurrentRoot | undefined, round: Round, found: Agreement<unknown>): Sighting {
+  return { roots: `${roots?.rootEpochHash} ${roots?.latestRootEpochHash}`, round, confirmedBlock: confirmedByAll(found) };
 }
 
 function overtakes(one: Sighting, other: Sighting): boolean {
-  return one.roots !== other.roots && one.view.confirmed.header.number >= other.view.confirmed.header.number;
+  return one.roots !== other.roots && one.confirmedBlock >= other.confirmedBlock;
 }
 
 /** The contract names only its first denial reason. So the advice is the command that finds all and knows the owners. */

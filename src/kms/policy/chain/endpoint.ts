@@ -7,7 +7,7 @@ import type { Timing } from '../../../lib/async/timing.js';
 import { type MatchedRequest, matchedResponses } from '../matched-responses.js';
 import { type Access, accessTo, plainWords } from './access.js';
 import type { Allowance } from './allowance.js';
-import { NodeBehind, NoVote, readQuantity } from './votes.js';
+import { LIMIT_EXCEEDED, NodeBehind, NoVote, rateLimitIn, readQuantity } from './votes.js';
 
 /** A block comes with the hashes of all its transactions. */
 const MAX_RESPONSE_BYTES = 4 * 1024 * 1024;
@@ -16,6 +16,8 @@ const RECHECK_MS = 60_000;
 const HEADERS = { 'content-type': 'application/json', 'user-agent': 'dstack-kms' };
 /** Milliseconds before each repetition of a request that reached a node without the block. */
 const BEHIND_MS = [25, 50, 100, 200, 250, 250, 250, 250, 250, 250];
+/** How often a search of events is repeated after an error that may as well mean that it is too wide. */
+const SEARCH_REPEATS = 3;
 const STATUSES: Readonly<Record<number, string>> = {
   401: 'the provider does not accept the key',
   402: "the provider's plan is used up or unpaid",
@@ -118,11 +120,17 @@ export class Endpoint {
     const { url, headers } = await this.#access.get();
     if (!this.#spend(true)) throw new NoVote('not asked: it has had all its requests for public calls');
     const { requests: id } = this.counts;
+    let doubts = 0;
+    const isRateLimit = (body: Buffer): boolean => {
+      const code = rateLimitIn(body);
+      return code === LIMIT_EXCEEDED && method === 'eth_getLogs' ? doubts++ < SEARCH_REPEATS : code !== null;
+    };
     const { status, json, avoidAddress } = await this.#request(url, id, {
       body: JSON.stringify({ jsonrpc: '2.0', id, method, params }),
       headers: { ...HEADERS, ...headers },
       timeoutMs: this.#config.timeoutMs,
       maxBytes: MAX_RESPONSE_BYTES,
+      isRateLimit,
       mayRepeat: () => this.#spend(false),
       ...(waitMs === undefined ? {} : { rateLimit: { waitMs } }),
     });

@@ -1,14 +1,14 @@
 import type { SnpTcbRequirement, SnpTcbRequirements } from '../../../attestation/sev-snp/tcb-requirements.js';
 import { PolicyError } from '../../../lib/errors/policy-error.js';
 import type { AuthorizerInfo, CurrentEpochs } from '../../admission/app-authorizer.js';
+import type { ChainConfig } from '../../config/chain-config.js';
 import { readPublishedMinimum } from '../webhook/webhook-snp-minimum.js';
-import type { Block } from './block.js';
-import type { View } from './chain.js';
+import type { Block, View } from './block.js';
 import { KMS } from './functions.js';
 import { EPOCH_TOO_LARGE, MAX_EPOCH } from './requests.js';
 import { couldNotAsk } from './quorum.js';
 
-// Reads the DstackKms contract. Every function throws PolicyError BACKEND_CHAIN_UNAVAILABLE without a response.
+// Reads the DstackKms contract. Every function throws what its blocks throw, and `couldNotAsk` for an unusable answer.
 
 export interface Generation {
   readonly gatewayAppId: string;
@@ -66,6 +66,18 @@ export async function currentRoot(
   return { rootEpoch, rootEpochHash: hash.slice(2), latestRootEpoch, latestRootEpochHash: latest.slice(2) };
 }
 
+/** The public keys of a root, in hex. */
+export interface PublishedRoot {
+  readonly k256: string;
+  readonly ca: string;
+}
+
+/** `kmsInfo` at the head; null while it names no key. */
+export async function publishedRoot({ config, head }: View): Promise<PublishedRoot | null> {
+  const [k256, ca] = await head.read(config.kmsContract, KMS.kmsInfo);
+  return k256 === '0x' && ca === '0x' ? null : { k256: k256.slice(2), ca: ca.slice(2) };
+}
+
 /**
  * The epoch whose keys would be released. For an application that is not confirmed yet it is that of the head, so that
  * its environment can be encrypted meanwhile.
@@ -104,32 +116,36 @@ function stricter(a: SnpTcbRequirement, b: SnpTcbRequirement): SnpTcbRequirement
   };
 }
 
-export async function publicInfo(view: View): Promise<AuthorizerInfo> {
+type PublicFacts = Pick<AuthorizerInfo, 'gatewayAppId' | 'appImplementation' | 'rootEpoch'>;
+
+export async function publicFacts(view: View): Promise<PublicFacts> {
   const { config, confirmed } = view;
   const { gatewayAppId } = await generationAt(view, confirmed);
   const [root, appImplementation] = await Promise.all([
     currentRoot(view),
     confirmed.probe(config.kmsContract, KMS.appImplementation),
   ]);
+  return { gatewayAppId, appImplementation, rootEpoch: root?.rootEpoch ?? null };
+}
+
+export function publicInfo(config: ChainConfig, facts: PublicFacts, confirmedBlock: number): AuthorizerInfo {
   const origins = config.rpcUrls.map((url) => new URL(url).origin);
   return {
-    gatewayAppId,
-    appImplementation,
-    rootEpoch: root?.rootEpoch ?? null,
+    ...facts,
     kmsContractAddress: config.kmsContract,
     chainId: BigInt(config.chainId),
     ethRpcUrl: origins[0] ?? null,
     authApiInfo: JSON.stringify({
       kmsContractAddr: config.kmsContract,
       chainId: config.chainId,
-      appImplementation,
+      appImplementation: facts.appImplementation,
       ethRpcUrl: origins[0],
       ethRpcUrls: origins,
       rpcQuorum: `${config.quorum}/${origins.length}`,
       blockTag: config.blockTag,
       finalityConfirmations: config.confirmations,
       maxBlockAge: config.maxBlockAgeSeconds,
-      policyBlockNumber: confirmed.header.number,
+      policyBlockNumber: confirmedBlock,
     }),
   };
 }

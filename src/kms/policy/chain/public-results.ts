@@ -1,24 +1,23 @@
 import { ServiceError } from '../../../lib/errors/service-error.js';
 import { type Allowance, SLOTS, WINDOW_MS } from './allowance.js';
-import type { Chain, View } from './chain.js';
+import type { Chain } from './chain.js';
+import type { Question, Round } from './round.js';
 
 /** Milliseconds for which blocks are used: normally, after a failure or a refusal, and for a new application. */
 const REUSE_MS = { good: 20_000, bad: 5_000, app: 1_000 };
 /** Requests that must remain for applications, if newer blocks are read for one of them. */
 const APP_RESERVE = 3;
 
-/** One pair of blocks, and all that was asked about it. Failures are kept too. */
+/** One round of blocks, and all that was asked about it. Failures are kept too. */
 interface Reading {
   readonly at: number;
-  readonly view: Promise<View>;
+  readonly round: Round;
   readonly results: Map<string, Promise<unknown>>;
   /** For each endpoint: its requests before this reading. */
   readonly spentBefore: readonly number[];
   appRequests: number;
   isBad: boolean;
 }
-
-type Read<T> = (view: View) => Promise<T>;
 
 /**
  * Results for probes and for calls that anybody may make, within each endpoint's allowance (spec/chain.md section 2.5).
@@ -44,31 +43,23 @@ export class PublicResults {
    * @param key one of a few that no caller can vary
    * @param isGood false for a result that should be asked for again soon
    */
-  get<T>(key: string, read: Read<T>, isGood: (result: T) => boolean = () => true): Promise<T> {
-    const reading = this.#current();
-    return kept(reading, key, async (view) => {
-      try {
-        const result = await read(view);
-        reading.isBad ||= !isGood(result);
-        return result;
-      } catch (error) {
-        reading.isBad = true;
-        throw error;
-      }
-    });
+  get<T>(key: string, read: (round: Round) => Promise<T>, isGood?: (result: T) => boolean): Promise<T> {
+    return watched(this.#current(), key, read, isGood);
   }
 
   /**
    * A result about any application, from what the other queries leave of the allowance.
-   * @param isNeeded false where the contract has the same result for all
+   * @param differ whether the contract can have different results for applications
+   * @returns null if it cannot
    * @throws ServiceError RESOURCE_EXHAUSTED, too
    */
-  async aboutApp<T>(appId: string, sender: string, isNeeded: Read<boolean>, read: Read<T>): Promise<T> {
+  async aboutApp<T>(appId: string, sender: string, differ: Question<boolean>, question: Question<T>): Promise<T | null> {
     const reading = this.#current(true);
-    const view = await reading.view;
-    if (!(await kept(reading, 'applications differ', isNeeded))) return read(view);
+    const { answer: isNeeded, voters } = await watched(reading, 'applications differ', (round) => round.agreed(differ));
+    if (!isNeeded) return null;
+    const read = async (round: Round): Promise<T> => (await round.agreed(question)).answer;
     if (reading.results.has(appId)) return kept(reading, appId, read);
-    const cost = view.head === view.confirmed ? 1 : 2;
+    const cost = voters.every(({ view }) => view.head === view.confirmed) ? 1 : 2;
     this.#admit(reading, sender, cost);
     reading.appRequests += cost;
     this.#promised += cost;
@@ -76,8 +67,8 @@ export class PublicResults {
   }
 
   /** Goes on with the blocks of a release, which has found other roots there. */
-  follow(view: View): void {
-    this.#begin(Promise.resolve(this.#chain.viewOf(view.head.header, view.confirmed.header)));
+  follow(round: Round): void {
+    this.#begin(this.#chain.adopted(round));
   }
 
   /** A sender gets no more than it leaves for the others. Nobody gets what overdue blocks are waiting for. */
@@ -96,7 +87,7 @@ export class PublicResults {
   /** New blocks are read when they are due, and a quorum has as many requests left as the last ones took. */
   #current(isForApp = false): Reading {
     const reading = this.#reading;
-    if (reading === null) return this.#begin(this.#chain.findView());
+    if (reading === null) return this.#begin(this.#chain.newRound());
     const age = this.#now() - reading.at;
     const affords = (more: number): boolean =>
       this.#quorumHas(({ left, spent }, index) => {
@@ -105,14 +96,12 @@ export class PublicResults {
       });
     const isDue = age >= (reading.isBad ? REUSE_MS.bad : REUSE_MS.good);
     const isWanted = isForApp && age >= REUSE_MS.app;
-    return (isDue && affords(0)) || (isWanted && affords(APP_RESERVE)) ? this.#begin(this.#chain.findView()) : reading;
+    return (isDue && affords(0)) || (isWanted && affords(APP_RESERVE)) ? this.#begin(this.#chain.newRound()) : reading;
   }
 
-  #begin(view: Promise<View>): Reading {
+  #begin(round: Round): Reading {
     const spentBefore = this.#chain.allowances.map(({ spent }) => spent);
-    const reading = { at: this.#now(), view, results: new Map(), spentBefore, appRequests: 0, isBad: false };
-    view.catch(() => (reading.isBad = true));
-    return (this.#reading = reading);
+    return (this.#reading = { at: this.#now(), round, results: new Map(), spentBefore, appRequests: 0, isBad: false });
   }
 
   #quorumHas(enough: (allowance: Allowance, index: number) => boolean): boolean {
@@ -120,8 +109,27 @@ export class PublicResults {
   }
 }
 
-function kept<T>({ results, view }: Reading, key: string, read: Read<T>): Promise<T> {
-  const result = (results.get(key) as Promise<T> | undefined) ?? view.then(read);
+/** As `kept`. A failure, or a result that is not good, shortens the life of the reading. */
+function watched<T>(
+  reading: Reading,
+  key: string,
+  read: (round: Round) => Promise<T>,
+  isGood: (result: T) => boolean = () => true,
+): Promise<T> {
+  return kept(reading, key, async (round) => {
+    try {
+      const result = await read(round);
+      reading.isBad ||= !isGood(result);
+      return result;
+    } catch (error) {
+      reading.isBad = true;
+      throw error;
+    }
+  });
+}
+
+function kept<T>({ results, round }: Reading, key: string, read: (round: Round) => Promise<T>): Promise<T> {
+  const result = (results.get(key) as Promise<T> | undefined) ?? read(round);
   results.set(key, result);
   return result;
 }

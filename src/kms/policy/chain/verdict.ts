@@ -1,7 +1,6 @@
 import { type BootInfo, withLegacyDeviceId } from '../../../attestation/evidence/boot-info.js';
 import type { Authorization } from '../../admission/app-authorizer.js';
-import type { Block } from './block.js';
-import type { View } from './chain.js';
+import type { Block, View } from './block.js';
 import { blockNumbers, type Generation, generationAt, verifyContract } from './kms-contract.js';
 import { type ContractDecision, epochCall, oldCall, type DecisionRequest } from './requests.js';
 
@@ -37,11 +36,7 @@ export async function decide(view: View, request: DecisionRequest): Promise<Verd
     if (epochs !== undefined && headEpochs === undefined && wanted.rootEpoch + wanted.appEpoch > 0)
       return { isAllowed: false, reason: 'the contract no longer has epochs', info, isPending: false };
   }
-  const policyVersion = view.head.header.hash.slice(2);
-  return {
-    isAllowed: true,
-    authorization: { gatewayAppId, policyVersion, ...(epochs === undefined ? {} : { epochs }) },
-  };
+  return { isAllowed: true, authorization: { gatewayAppId, ...(epochs === undefined ? {} : { epochs }) } };
 }
 
 export function usesLegacyDeviceIds({ config: { nitroDeviceId } }: View, { hasEpochs }: Generation): boolean {

@@ -1,4 +1,5 @@
 import { isJsonObject } from '../../../lib/encoding/json-fields.js';
+import { parseIfJson } from '../../../lib/encoding/json-limits.js';
 import type { Hex } from './abi.js';
 
 /** Why an endpoint has no vote. The message never quotes the endpoint, whose texts may repeat its access key. */
@@ -22,6 +23,20 @@ export class NodeBehind extends NoVote {}
 // Nodes have no codes for these two, and word them differently.
 const BEHIND = /\b(header|block)\b.{0,80}\bnot found|unknown block/i;
 const STATE_LOST = /missing trie node|\bpruned|\bno state|\bstate\b.{0,90}(not available|unavailable)/i;
+
+/** "Limit exceeded" of EIP-1474. Providers also use it for a search of events that is too wide. */
+export const LIMIT_EXCEEDED = -32_005;
+/** That code, those of QuickNode and of Base's nodes, and the HTTP status as a code. */
+const RATE_LIMITS: readonly unknown[] = [LIMIT_EXCEEDED, -32_007, -32_016, 429];
+/** A longer response is a result, and is not parsed twice. */
+const MAX_RATE_LIMIT_BYTES = 4096;
+
+/** The code of a response that reports a rate limit; null for any other response. */
+export function rateLimitIn(body: Buffer): number | null {
+  const response = body.length > MAX_RATE_LIMIT_BYTES ? null : parseIfJson(body.toString());
+  const code = isJsonObject(response) && isJsonObject(response['error']) ? response['error']['code'] : null;
+  return RATE_LIMITS.includes(code) ? (code as number) : null;
+}
 
 export interface Header {
   readonly hash: Hex;

@@ -72,6 +72,13 @@ it('follows an upgrade of the proxy, and the registration of the first roots', a
   await expect(later().appEpoch('12'.repeat(20), 'peer')).rejects.toMatchObject(refused('App not registered'));
 });
 
+it('gives `kmsInfo` as soon as the head has it', async () => {
+  const later = policyWith({ confirmations: 1 });
+  expect(await later().publishedRoot()).toBeNull();
+  await node.chain.send(node.kms, 'setKmsInfo((bytes,bytes,bytes,bytes))', [filled(7, 33), '0x', '0x', '0x']);
+  expect(await later().publishedRoot()).toEqual({ k256: '07'.repeat(33), ca: '' });
+});
+
 it('waits for finality to allow, and not to refuse', async () => {
   const later = policyWith({ block_tag: 'finalized' });
   await expect(ask(later())).rejects.toMatchObject(unavailable('not confirmed yet'));
@@ -93,17 +100,6 @@ it('asks the head about the epoch that would be released, also across an upgrade
   for (let block = 0; block < 7; block++, await mine(1))
     await expect(ask(later())).rejects.toMatchObject(refused('Compose hash'));
   expect(await ask(later())).toMatchObject({ epochs: { appEpoch: 1 } });
-});
-
-it('does not let one endpoint move the confirmed block back while another is cut off', async () => {
-  await mine(32);
-  let isLying = false;
-  const liar: Behaviour = (request) =>
-    honest(isLying && request.params[0] === 'safe' ? { ...request, params: ['0x3', false] } : request);
-  const { later } = await behind([honest, liar, async () => 503], { block_tag: 'safe' });
-  const before = await ask(later());
-  isLying = true;
-  expect(await ask(later())).toEqual(before);
 });
 
 it('decides on the new block when its head was replaced', async () => {

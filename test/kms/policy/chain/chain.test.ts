@@ -1,9 +1,11 @@
 import { once } from 'node:events';
 import { createServer } from 'node:http';
 import type { AddressInfo } from 'node:net';
-import { expect, it, onTestFinished, vi } from 'vitest';
+import { expect, it, onTestFinished } from 'vitest';
 import { chainOf, chainTable } from '../../../../src/kms/config/chain-config.js';
 import { PolicyError } from '../../../../src/lib/errors/policy-error.js';
+import { atNewestBlock } from '../../../../src/cli/chain/newest-view.js';
+import type { View } from '../../../../src/kms/policy/chain/block.js';
 import { Chain } from '../../../../src/kms/policy/chain/chain.js';
 import { couldNotAsk } from '../../../../src/kms/policy/chain/quorum.js';
 import { filled } from '../../../support/chain/machines.js';
@@ -43,42 +45,55 @@ async function following(nodes: Node[], settings: object = {}, clock?: () => num
   return { chain, timing, asked };
 }
 
-const blocksOf = (chain: Chain) =>
-  chain.with(async ({ confirmed, head }) => [confirmed.header.number, head.header.number]);
+const BLOCKS = { subject: 'blocks', read: async ({ confirmed, head }: View) => [confirmed.header.number, head.header.number] };
+const blocksOf = async (chain: Chain) => (await chain.agreed(BLOCKS)).answer;
+const newestOf = (chain: Chain) => atNewestBlock(chain, BLOCKS.read);
 
 it.each<[string, Node[], object, blocks: number[], asked: string[]]>([
-  ['agree', [at(9), at(9)], {}, [9, 9], ['latest', 'latest']],
-  ['are a block apart', [at(9), at(8)], {}, [8, 8], ['0x8', 'latest', 'latest']],
-  ['have finalized an earlier block', [at(9, 5)], { block_tag: 'finalized' }, [5, 9], ['finalized', 'latest']],
-  ['have finalized a later block', [at(9, 12)], { block_tag: 'finalized' }, [9, 9], ['finalized', 'latest']],
-  ['have too few blocks', [at(2)], { confirmations: 3 }, [0, 2], ['0x0', 'latest']],
-])('finds the confirmed block and the head when the endpoints %s', async (_, nodes, settings, blocks, requests) => {
-  const { chain, asked } = await following(nodes, settings);
-  expect(await blocksOf(chain)).toEqual(blocks);
-  expect(asked.toSorted()).toEqual(requests);
+  ['has one block', [at(9)], {}, [9, 9], ['latest']],
+  ['has finalized an earlier block', [at(9, 5)], { block_tag: 'finalized' }, [5, 9], ['finalized', 'latest']],
+  ['has finalized a later block', [at(9, 12)], { block_tag: 'finalized' }, [12, 12], ['finalized', 'latest']],
+  ['has too few blocks', [at(2)], { confirmations: 3 }, [0, 2], ['0x0', 'latest']],
+])('finds the confirmed block and the head of an endpoint that %s', async (_, nodes, settings, blocks, requests) => {
+  for (const find of [blocksOf, newestOf]) {
+    const { chain, asked } = await following(nodes, settings);
+    expect(await find(chain)).toEqual(blocks);
+    expect(asked.toSorted()).toEqual(requests);
+  }
 });
 
 it.each<[string, Node[], object, string]>([
-  ['differ in the hash', [at(9), () => ({ number: 9, hash: 1 })], {}, 'differs from'],
-  ['differ in the time', [at(9), () => ({ number: 9, age: 1 })], {}, 'differs from'],
-  ['give another block than was asked for', [() => ({ number: 9 })], { confirmations: 1 }, 'asked for block 8, got'],
-  ['have an old head', [() => ({ number: 9, age: 400 })], {}, 'on the head'],
-])('finds no block when the endpoints %s', async (_, nodes, settings, reason) => {
-  await expect(blocksOf((await following(nodes, settings)).chain)).rejects.toThrow(reason);
+  ['gives another block than was asked for', [() => ({ number: 9 })], { confirmations: 1 }, 'asked for block 8, got'],
+  ['has an old head', [() => ({ number: 9, age: 301 })], {}, 'the head, block 9, is 301 s old'],
+])('finds no block of an endpoint that %s', async (_, nodes, settings, reason) => {
+  for (const find of [blocksOf, newestOf])
+    await expect(find((await following(nodes, settings, () => NOW)).chain)).rejects.toThrow(reason);
 });
 
-it('takes a head of the greatest age, and none that has passed it while the endpoints were asked', async () => {
+it('takes a head of the greatest age', async () => {
   expect(await blocksOf((await following([at(9)], {}, () => NOW + 300)).chain)).toEqual([9, 9]);
-  let now = NOW + 300;
-  const { chain } = await following([at(9)], {}, () => now++);
-  await expect(chain.findView()).rejects.toThrow('chain: the head, block 9, is 301 s old');
 });
 
-it('does not ask a failing endpoint for a head on which a quorum has agreed', async () => {
-  const { chain } = await following([at(9), at(9), () => ({ number: 3, age: 400 })], { quorum: 2 });
-  const vote = vi.spyOn(chain.quorum, 'agreed');
-  expect(await blocksOf(chain)).toEqual([9, 9]);
-  expect(vote).not.toHaveBeenCalled();
+/** It never has a later block. */
+const held =
+  (latest: number, finalized = latest): Node =>
+  (block) => ({ number: Math.min(latest, at(latest, finalized)(block).number) });
+const failing: Node = () => ({ number: 3, age: 400 });
+
+it.each<[string, Node[], number[] | RegExp]>([
+  ['agree', [held(9, 5), held(9, 5), failing], [5, 9]],
+  ['are a moment apart', [at(8, 5), held(9, 6), failing], [5, 9]],
+  ['include one that is stuck', [held(2, 1), held(9, 5), held(9, 6)], [5, 9]],
+  ['include one that runs ahead', [held(9, 5), held(99, 99), held(9, 5)], [5, 9]],
+  ['are stuck and failing', [held(8), held(9), failing], /is at block 8, behind \S+ at block 9; .* s old/],
+  ['all differ', [held(7), held(8), held(9)], /block 8, behind .* block 7, behind/],
+  ['differ in the hash', [at(9), () => ({ number: 9, hash: 1 }), failing], /differs from \S+ at block 9/],
+  ['differ in the time', [at(9), () => ({ number: 9, age: 1 }), failing], /differs from \S+ at block 9/],
+  ['mostly fail', [at(9), failing, failing], /on the newest block: \S+ the head, block 3/],
+])('a command takes the newest block of a quorum, or none, when the endpoints %s', async (_, nodes, outcome) => {
+  const found = newestOf((await following(nodes, { quorum: 2, block_tag: 'finalized' })).chain);
+  if (outcome instanceof RegExp) await expect(found).rejects.toThrow(outcome);
+  else expect(await found).toEqual(outcome);
 });
 
 it('uses a head for a second', async () => {
@@ -92,16 +107,6 @@ it('uses a head for a second', async () => {
   expect(await blocksOf(chain)).toEqual([9, 9]);
 });
 
-it('the reader for public calls does not go back behind the confirmed block of the other', async () => {
-  const nodes = [at(9, 7)];
-  const { chain } = await following(nodes, { block_tag: 'finalized' });
-  const limited = chain.withAllowances();
-  await blocksOf(chain);
-  nodes[0] = at(9, 3);
-  expect(await blocksOf(limited)).toEqual([7, 9]);
-  expect([chain.allowances.length, limited.allowances.length]).toEqual([0, 1]);
-});
-
 it.each([
   ['a quick outage', couldNotAsk('away'), 0, [8, 9]],
   ['an outage at half the timeout', couldNotAsk('away'), 15_000, [8, 9]],
@@ -112,8 +117,8 @@ it.each([
   const nodes = [at(8)];
   const { chain, timing } = await following(nodes);
   const read: number[] = [];
-  const outcome = chain.with(async ({ head }) => {
-    read.push(head.header.number);
+  const outcome = chain.with(async (round) => {
+    read.push(...(await round.agreed(BLOCKS)).answer.slice(1));
     nodes[0] = at(9);
     timing.at += ms;
     throw error;
@@ -126,8 +131,8 @@ it('the reader for public calls sends nothing once its allowance is overdrawn', 
   const { chain, asked } = await following([at(9)]);
   const limited = chain.withAllowances();
   // The first of the 20 requests is for the chain id.
-  for (let request = 0; request < 19; request++) await limited.findView();
-  await expect(limited.findView()).rejects.toEqual(
+  for (let request = 0; request < 19; request++) await limited.newRound().agreed(BLOCKS);
+  await expect(limited.newRound().agreed(BLOCKS)).rejects.toEqual(
     refusedWith('BACKEND_CHAIN_UNAVAILABLE', 'it has had all its requests for public calls'),
   );
   expect(asked).toHaveLength(19);
@@ -140,7 +145,7 @@ it('an answer with the id of an earlier request is no vote', async () => {
   onTestFinished(() => void server.close());
   const url = `http://127.0.0.1:${(server.address() as AddressInfo).port}`;
   const { chain } = await following([], { rpc_urls: [url], quorum: 1 });
-  await expect(chain.findView()).rejects.toEqual(
+  await expect(blocksOf(chain)).rejects.toEqual(
     refusedWith('BACKEND_CHAIN_UNAVAILABLE', 'belongs to another request'),
   );
 });
@@ -149,5 +154,5 @@ it('an answer that is not JSON is no vote', async () => {
   const proxy = await startProxy(async () => 200);
   onTestFinished(proxy.stop);
   const { chain } = await following([], { rpc_urls: [proxy.url], quorum: 1 });
-  await expect(chain.findView()).rejects.toEqual(refusedWith('BACKEND_CHAIN_UNAVAILABLE', 'the answer is not JSON'));
+  await expect(blocksOf(chain)).rejects.toEqual(refusedWith('BACKEND_CHAIN_UNAVAILABLE', 'the answer is not JSON'));
 });

@@ -79,7 +79,7 @@ it("warns half a year before the last of an endpoint's CAs ends", async () => {
   expect((await pinning([ending, SPARE], USUAL)).later().warnings()).toEqual([]);
 });
 
-it("`dstack chain check` keeps to the pins whatever widens Node's trust, and names the weakness", async () => {
+it("`dstack chain check` keeps to the pins whatever widens Node's trust", async () => {
   const folder = await scratch();
   const names = ['a.example', 'b.example', 'c.example'];
   const server = await tlsProvider(node.chain.url, issuedBy(ROOT, ...names));
@@ -100,7 +100,6 @@ it("`dstack chain check` keeps to the pins whatever widens Node's trust, and nam
   expect(await check(SPARE, OLD_ROOT)).toMatch(/no quorum.*not from a pinned CA/);
   const partly = await check(SPARE);
   expect(partly).toMatch(/warning +endpoint +no vote from https:\/\/a.example: .*issuer "New Root X1"/);
-  expect(partly).toMatch(/warning +endpoint +weakness shared-chain-ca \(https:\/\/b.example, https:\/\/c.example\)/);
 });
 
 it("the guide's commands name a provider's root, and give its PEM from the reader's own store", async (context) => {

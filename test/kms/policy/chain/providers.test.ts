@@ -47,16 +47,25 @@ it('says that a plan is used up, and goes on when it is renewed', async () => {
   await ask(later());
 });
 
-it.each([true, false])('waits out a rate limit (Retry-After: %s), and counts each request', async (tells) => {
-  const proxy = await startProxy(rateLimited(honest, 3, 1000, tells));
+it.each([
+  429,
+  { status: 429, headers: { 'retry-after': '1' } },
+  ...[-32_005, -32_007, -32_016, 429].map((code) => ({ error: { code, message: 'any words' } })),
+])('waits out the rate limit %j, and counts each request', async (refusal) => {
+  const proxy = await startProxy(rateLimited(honest, 3, 300, refusal));
   onTestFinished(proxy.stop);
   const policy = steppedPolicy({ ...node.settings, rpc_urls: [proxy.url] })();
   await ask(policy);
   expect(policy.endpoints()[0]?.counts).toEqual({ requests: proxy.requests, failures: 0, dissents: 0 });
 });
 
-it('`dstack chain check` gets through a rate limit that names no pause', { timeout: 60_000 }, async () => {
-  const rpcUrl = await urlsOf(rateLimited(honest, 6, 300, false));
+it('does not wait for another code, whatever its words are', async () => {
+  const later = await behind([rateLimited(honest, 3, 60_000, { error: { code: -32_000, message: 'rate limit' } })]);
+  await expect(ask(later())).rejects.toThrow('JSON-RPC error -32000');
+});
+
+it.each([429, { error: { code: -32_005 } }])('`dstack chain check` gets through the rate limit %j', { timeout: 60_000 }, async (refusal) => {
+  const rpcUrl = await urlsOf(rateLimited(honest, 6, 300, refusal));
   const entries = { appId: APP_ID, composeHash: [COMPOSE], osImage: [OS_IMAGE] };
   const options = { rpcUrl, contract: node.kms, chainId: 31_337, blockTag: 'latest', ...entries };
   expect(await runChainCommand('check', options, {})).toMatchObject({ status: 0 });

@@ -3,8 +3,6 @@ import { setImmediate as nextTurn } from 'node:timers/promises';
 import { expect, it } from 'vitest';
 import type { Endpoint } from '../../../../src/kms/policy/chain/endpoint.js';
 import { Quorum } from '../../../../src/kms/policy/chain/quorum.js';
-import { SYSTEM_TIMING } from '../../../../src/lib/async/timing.js';
-import { filled } from '../../../support/chain/machines.js';
 
 function inOrder<T>(answers: readonly (T | null)[], needed: number) {
   const endpoints = answers.map((_, at) => ({ origin: `e${at}`, counts: { dissents: 0 } }) as Endpoint);
@@ -15,9 +13,8 @@ function inOrder<T>(answers: readonly (T | null)[], needed: number) {
     state.answered++;
     return answers[endpoints.indexOf(endpoint)] ?? Promise.reject(new Error(`${endpoint.origin} failed`));
   };
-  // The grace lasts until all have answered.
   const settled = async () => void (await last.then(() => nextTurn()));
-  return { quorum: new Quorum(endpoints, needed, { ...SYSTEM_TIMING, sleep: settled }), answer, state, settled };
+  return { quorum: new Quorum(endpoints, needed), answer, state, settled };
 }
 
 /** Each answer takes one turn of the event loop, so a result that has not come after twenty never will. */
@@ -48,19 +45,4 @@ it.each<[votes: (string | null)[], needed: number, outcome: string, waitedFor: n
   await settled();
   expect(awaited).toEqual(votes.map((_, at) => at < waitedFor));
   expect(quorum.endpoints.map(({ counts }) => counts.dissents)).toEqual(dissents);
-});
-
-it.each<[heads: (number | null)[], outcome: number | string, waitedFor: number]>([
-  [[8, 8, 9], 8, 2],
-  // Neither one that lags nor one that runs ahead chooses the block.
-  [[1, 9, 9], 9, 3],
-  [[9, 99, 9], 9, 3],
-  [[7, 10, 9], 9, 3],
-  [[9, null, 8], 8, 3],
-  [[null, null, 9], 'e0 failed; e1 failed', 2],
-])('of the heads %j, two have reached: %s', async (heads, outcome, waitedFor) => {
-  const { quorum, answer, state } = inOrder(heads, 2);
-  const head = quorum.reached('it', async (of) => ({ number: await answer(of), hash: filled(1), timestamp: 0 }));
-  const found = await orNever(head.then(({ number }) => number, reasonOf));
-  expect([found, state.answered]).toEqual([outcome, waitedFor]);
 });

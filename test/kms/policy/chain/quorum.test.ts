@@ -20,6 +20,8 @@ const SEED = process.env['CHAIN_SEED'] ?? '1';
 const CONFIRMATIONS = 2;
 const FAULTS = ['delay', 'rateLimit', 'fork', 'lag', 'lie'] as const;
 
+const isForging = (fault: string): boolean => fault === 'lie' || fault === 'fork';
+
 interface State {
   readonly root: number;
   readonly app: number;
@@ -104,11 +106,8 @@ it(
     const [honest, forked] = [forwardTo(node.chain.url), forwardTo(fork.chain.url)];
     const proxies = await Promise.all([honest, honest, honest].map(startProxy));
     onTestFinished(() => proxies.forEach((proxy) => proxy.stop()));
-    const later = steppedPolicy({
-      ...node.settings,
-      rpc_urls: proxies.map(({ url }) => url),
-      confirmations: CONFIRMATIONS,
-    });
+    const settings = { ...node.settings, rpc_urls: proxies.map(({ url }) => url), confirmations: CONFIRMATIONS };
+    let later = steppedPolicy(settings);
     const history = Array.from({ length: 8 }, (): State => ({
       root: 0,
       app: 0,
@@ -143,13 +142,13 @@ it(
       };
       // Two that forge the same answer are a quorum, which is trusted.
       const faults = [FAULTS[below(5)], FAULTS[below(10)]].filter((fault) => fault !== undefined);
-      if (faults[0] === faults[1] && (faults[0] === 'lie' || faults[0] === 'fork')) faults.pop();
+      if (faults.filter(isForging).length === 2) faults.pop();
       for (const [index, proxy] of proxies.entries()) {
         const fault = faults[(first + index) % 3];
         proxy.behaviour = fault === undefined ? honest : behaviours[fault];
       }
       const hasHonestQuorum = faults.filter((fault) => fault !== 'delay').length < 2;
-      const isBehind = faults.join() === 'lag,lag' || (way === 0 && faults.toSorted().join() === 'lag,rateLimit');
+      const isBehind = faults.join() === 'lag,lag';
       const { root, app } = history.at(-1) as State;
       const selector = (current: number): number | null => (below(3) > 0 ? null : Math.max(0, current + 1 - below(4)));
       const policy = later();
@@ -168,6 +167,8 @@ it(
             );
           const right = [
             model(history, isBehind ? lag : 0, asked),
+            // Two that are wrong in different ways can still give the same answer, and are then a quorum.
+            ...(faults.includes('lag') && faults.some(isForging) ? [model(history, lag, asked)] : []),
             ...(hasHonestQuorum ? [] : ['BACKEND_CHAIN_UNAVAILABLE']),
           ];
           expect(right, JSON.stringify({ SEED, made, faults, lag, way, asked })).toContain(outcome);
@@ -175,6 +176,8 @@ it(
           seen[kind] = (seen[kind] ?? 0) + 1;
         }),
       );
+      // What an endpoint has said about a block is kept, so a lie would count as a further fault in the next turn.
+      if (faults.includes('lie')) later = steppedPolicy(settings);
     }
     await annotate(JSON.stringify(seen));
     expect(Object.keys(seen).sort()).toEqual(['BACKEND_CHAIN_UNAVAILABLE', 'NOT_REGISTERED', 'allowed']);

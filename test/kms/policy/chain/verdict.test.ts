@@ -1,9 +1,7 @@
 import { describe, expect, it } from 'vitest';
 import { chainOf, chainTable } from '../../../../src/kms/config/chain-config.js';
 import { type AbiValue, contractFunction, type Hex, ZERO_HASH } from '../../../../src/kms/policy/chain/abi.js';
-import { SharedResults } from '../../../../src/kms/policy/chain/shared-results.js';
-import { Block } from '../../../../src/kms/policy/chain/block.js';
-import type { View } from '../../../../src/kms/policy/chain/chain.js';
+import { Block, type View } from '../../../../src/kms/policy/chain/block.js';
 import type { Endpoint } from '../../../../src/kms/policy/chain/endpoint.js';
 import { KMS } from '../../../../src/kms/policy/chain/functions.js';
 import type { DecisionRequest } from '../../../../src/kms/policy/chain/requests.js';
@@ -12,7 +10,6 @@ import { decide, usesLegacyDeviceIds } from '../../../../src/kms/policy/chain/ve
 import { appEpoch } from '../../../../src/kms/policy/chain/kms-contract.js';
 import { filled, MACHINE } from '../../../support/chain/machines.js';
 import type { RpcResponse } from '../../../support/chain/rpc-proxy.js';
-import { fakeTiming } from '../../../support/fake-timing.js';
 import { refusedWith } from '../../../support/refused-with.js';
 
 const CONTRACT = filled(1, 20);
@@ -24,7 +21,7 @@ const reverting = (text = '') => ({ error: { code: 3, data: `0x${text && `08c379
 function blockOf(answer: (first: { data: Hex }) => RpcResponse, number = 1): Block {
   const ask = async (_method: string, [first]: [{ data: Hex }], read: (response: unknown) => unknown) =>
     read(answer(first));
-  const quorum = new Quorum([{ ask } as unknown as Endpoint], 1, fakeTiming());
+  const quorum = new Quorum([{ ask } as unknown as Endpoint], 1);
   return new Block({ number, hash: filled(number), timestamp: 0 }, quorum, () => 0);
 }
 
@@ -58,7 +55,7 @@ const silent = blockOf(() => ({ error: { code: -32_000 } }), 2);
 
 function viewOf(confirmed: Block, head: Block, settings = {}): View {
   const table = { rpc_urls: ['https://node.example'], kms_contract: CONTRACT, chain_id: 1, ...settings };
-  return { config: chainOf(chainTable.parse(table)), confirmed, head, results: new SharedResults(() => 0) };
+  return { config: chainOf(chainTable.parse(table)), confirmed, head };
 }
 
 const APP: DecisionRequest = { as: 'app', info: MACHINE, operation: 'app_get_key' };
@@ -89,10 +86,10 @@ it.each<[string, confirmed: Block, head: Block, outcome: string, wanted?: Decisi
   expect(verdict).toMatchObject(isAllowed ? { isAllowed } : { isAllowed, isPending: outcome === 'pending' });
 });
 
-it('names the head as the version of the policy', async () => {
+it('gives the gateway, and no epochs where the contract has none', async () => {
   expect(await decide(viewOf(old(true), old(true, 2)), APP)).toStrictEqual({
     isAllowed: true,
-    authorization: { gatewayAppId: 'gateway', policyVersion: '02'.repeat(32) },
+    authorization: { gatewayAppId: 'gateway' },
   });
 });
 

@@ -1,0 +1,80 @@
+// A command reads many values and events that must fit together, so it needs one block (spec/chain.md section 2.6).
+import { Block, type View } from '../../kms/policy/chain/block.js';
+import type { Chain } from '../../kms/policy/chain/chain.js';
+import type { Endpoint } from '../../kms/policy/chain/endpoint.js';
+import { ChainOutage, Quorum } from '../../kms/policy/chain/quorum.js';
+import { headerAt } from '../../kms/policy/chain/voter.js';
+import type { Header } from '../../kms/policy/chain/votes.js';
+
+interface Report {
+  readonly endpoint: Endpoint;
+  readonly head: Header;
+  readonly tagged: Header;
+}
+
+/**
+ * Runs `read` on the newest block, on which a quorum agrees. Only there does the absence of an entry mean anything.
+ * @throws PolicyError BACKEND_CHAIN_UNAVAILABLE, and what `read` throws
+ */
+export function atNewestBlock<T>(chain: Chain, read: (view: View) => Promise<T>): Promise<T> {
+  return chain.retrying(async () => read(await newestView(chain)));
+}
+
+async function newestView(chain: Chain): Promise<View> {
+  const { config, quorum, voters, now } = chain;
+  const asked = await Promise.allSettled(
+    voters.map(async (voter): Promise<Report> => ({ endpoint: voter.endpoint, ...(await voter.findHeaders()) })),
+  );
+  const reports = asked.flatMap((one) => (one.status === 'fulfilled' ? [one.value] : []));
+  const failures = asked.flatMap((one) => (one.status === 'rejected' ? [(one.reason as Error).message] : []));
+  const header = await newestHeader(reports, config.quorum);
+  if (header === null) throw quorum.missed('the newest block', [...laggards(reports), ...failures]);
+
+  const tags = descending(reports.map(({ tagged }) => tagged.number));
+  const number = Math.max(0, Math.min(header.number, tags[config.quorum - 1] ?? 0) - config.confirmations);
+  const head = new Block(header, quorum, now);
+  if (number === header.number) return { config, head, confirmed: head };
+  return { config, head, confirmed: new Block(await agreedHeader(reports, number, config.quorum), quorum, now) };
+}
+
+/**
+ * The highest head that enough endpoints have, or get in a moment. One that knows a later block has no vote on an earlier
+ * one. So an endpoint that is stuck cannot choose the block, and one that invents a block loses only its own vote.
+ */
+async function newestHeader(reports: readonly Report[], needed: number): Promise<Header | null> {
+  for (const number of new Set(descending(reports.map(({ head }) => head.number)))) {
+    const voters = reports.filter(({ head }) => head.number <= number);
+    if (voters.length < needed) break;
+    try {
+      return await agreedHeader(voters, number, needed);
+    } catch (error) {
+      if (!(error instanceof ChainOutage)) throw error;
+    }
+  }
+  return null;
+}
+
+function agreedHeader(reports: readonly Report[], number: number, needed: number): Promise<Header> {
+  const known = new Map(reports.map(({ endpoint, head, tagged }) => [endpoint, [head, tagged]]));
+  return new Quorum([...known.keys()], needed).agreed(
+    `block ${number}`,
+    async (endpoint, isAwaited) =>
+      known.get(endpoint)?.find((header) => header.number === number) ?? headerAt(endpoint, number, isAwaited),
+  );
+}
+
+/** Says how each endpoint differs from the one with the highest head. */
+function laggards(reports: readonly Report[]): readonly string[] {
+  const [first, ...others] = reports.toSorted((a, b) => b.head.number - a.head.number);
+  if (first === undefined) return [];
+  const leader = `${first.endpoint.origin} at block ${first.head.number}`;
+  return others
+    .filter(({ head }) => JSON.stringify(head) !== JSON.stringify(first.head))
+    .map(({ endpoint: { origin }, head: { number } }) =>
+      number < first.head.number ? `${origin} is at block ${number}, behind ${leader}` : `${origin} differs from ${leader}`,
+    );
+}
+
+function descending(numbers: readonly number[]): readonly number[] {
+  return numbers.toSorted((a, b) => b - a);
+}

@@ -1,0 +1,73 @@
+// The commands behind three providers, of which one has missed the last change.
+import { expect, it, onTestFinished, vi } from 'vitest';
+import { startGoverned } from '../../support/chain/governed.js';
+import { APP_ID, filled } from '../../support/chain/machines.js';
+import { distant, inventing, stuckAt } from '../../support/chain/providers.js';
+import { type Behaviour, forwardTo, startProxy } from '../../support/chain/rpc-proxy.js';
+import { startRegistered } from '../../support/cli/registered-machine.js';
+import { refusedWith } from '../../support/refused-with.js';
+
+vi.setConfig({ testTimeout: 60_000 });
+const down: Behaviour = async () => 502;
+
+async function urlsOf(...behaviours: Behaviour[]): Promise<string[]> {
+  const proxies = await Promise.all(behaviours.map(startProxy));
+  onTestFinished(() => proxies.forEach((proxy) => proxy.stop()));
+  return proxies.map(({ url }) => url);
+}
+
+/** A provider that stays at the present block. */
+async function heldNow(honest: ReturnType<typeof forwardTo>): Promise<Behaviour> {
+  const block = Number((await honest({ method: 'eth_blockNumber', params: [] })).result);
+  return stuckAt(honest, block, block);
+}
+
+it('`dstack chain revoke` reports no absence from a block that a provider knows to be old', async () => {
+  const { run, propose, chain } = await startGoverned();
+  const honest = forwardTo(chain.url);
+  const [stuck, held] = [await heldNow(honest), Number(await chain.rpc('eth_blockNumber'))];
+  const version = { appId: APP_ID, composeHash: [filled(2)] };
+  await propose('register', version, 'mistake');
+
+  for (const providers of [
+    [honest, stuck, distant(honest, 350)],
+    [inventing(stuck), honest, honest],
+  ])
+    expect((await run('revoke', { ...version, rpcUrl: await urlsOf(...providers) })).roles).toEqual(['cancel']);
+
+  const rpcUrl = await urlsOf(honest, stuck, down);
+  const [ahead, behind] = rpcUrl.map((url) => new URL(url).origin);
+  const block = Number(await chain.rpc('eth_blockNumber'));
+  await expect(run('revoke', { ...version, rpcUrl })).rejects.toEqual(
+    refusedWith('UNAVAILABLE', `${behind} is at block ${held}, behind ${ahead} at block ${block}; http`),
+  );
+});
+
+it('a command waits for a provider that gets the newest block a moment later', async () => {
+  const { run, propose, chain } = await startGoverned();
+  const honest = forwardTo(chain.url);
+  const stuck = await heldNow(honest);
+  const version = { appId: APP_ID, composeHash: [filled(2)] };
+  await propose('register', version, 'mistake');
+  let requests = 0;
+  const late: Behaviour = (request) => (requests++ < 4 ? stuck : honest)(request);
+  expect((await run('revoke', { ...version, rpcUrl: await urlsOf(honest, late, down) })).roles).toEqual(['cancel']);
+});
+
+it('`dstack verify` accepts no revoked version, and lists no waiting changes from an old block', async () => {
+  const { outcome, json, chain, appId, version } = await startRegistered();
+  const honest = forwardTo(chain.url);
+  const stuck = await heldNow(honest);
+  await chain.rpc('anvil_mine', 1);
+  expect((await json({ rpcUrl: await urlsOf(honest, stuck, down) })).contract).toMatchObject({
+    waitingIsComplete: false,
+    kms: { owner: { kind: 'unknown' } },
+    gaps: [expect.stringMatching(/is at block \d+, behind/)],
+  });
+
+  await chain.send(appId, 'removeComposeHashAtEpoch(uint256,bytes32)', 0n, version);
+  expect(await outcome({ rpcUrl: await urlsOf(honest, stuck, down) })).toMatch(/^3 .*differs from/);
+  expect(await outcome({ rpcUrl: await urlsOf(honest, stuck, distant(honest, 100)) })).toMatch(
+    /^1 REFUSED VERSION_NOT_REGISTERED/,
+  );
+});
