@@ -6,7 +6,6 @@ import { loadFromSources } from './tables/sources.ts';
 
 loadFromSources();
 const generators = await Promise.all([
-  import('./tables/weaknesses.ts'),
   import('./tables/fleet-findings.ts'),
   import('./tables/refusals.ts'),
   import('./tables/kms-configuration.ts'),

@@ -100,7 +100,7 @@ verify_root() {
 pin_root() {
   local key
   key=$(jq -er .k256_pubkey "${1:?name the file of the root}") &&
-    sed -i -e '/^expected_root/d; /^ *"unpinned-root",/d' -e "/^\[core\]/a expected_root = \"$key\"" kms.toml
+    sed -i -e '/^expected_root/d' -e "/^\[core\]/a expected_root = \"$key\"" kms.toml
 }
 
 # join_kms <name> <source> [--leaked]: gets a new machine the root keys of a running one, and prints the response.

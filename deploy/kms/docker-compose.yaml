@@ -6,16 +6,8 @@
 x-configuration: &configuration |
   [core]
   cert_dir = "/var/lib/kms/keys"
-  profile = "strict-4"
   # Otherwise Google's vTPM could vouch for any application. To serve applications on GCP, see docs/guides/gcp.md.
   gcp_tdx_key_release = false
-  # What this KMS lacks, and why (docs/reference/weaknesses.md). Take out each reason that is not yours.
-  accept = [
-    "no-session-binding",  # The boot flow of dstack's OS images cannot bind a session.
-    "open-onboard",        # Keep the port in a private network until the KMS has its keys.
-    "unpinned-root",       # The first KMS only: it has no root to name yet.
-    "unwatched-audit-log", # The first KMS only: it has no peer yet.
-  ]
   # Another KMS gets the root keys only after `dstack kms handover`.
   handover = "window"
   # Older records are deleted, so save them before that. The disk must hold the others (docs/performance.md).

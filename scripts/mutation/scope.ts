@@ -130,5 +130,8 @@ export const SCORED_AREAS: Readonly<Record<string, Area>> = {
     sources: ['src/verifier/collateral/revocations.ts'],
     tests: ['test/{verifier,cli}/collateral/revocations.test.ts'],
   },
-  weaknesses: { sources: ['src/**/*weakness*.ts'], tests: ['test/app/weaknesses.test.ts'] },
+  'safe settings': {
+    sources: ['src/**/config/{weak-choices,unsafe-settings}.ts'],
+    tests: ['test/app/safe-settings.test.ts'],
+  },
 };

@@ -192,16 +192,12 @@ const PARTS: Readonly<Record<string, readonly Row[]>> = {
       text: 'A replica serves the root after a leak, and has an admin token from before it.',
     },
     {
-      codes: ['POLICY_UNPINNED'],
-      text: 'The file [pins no CA](docs/guides/policy-service.md#pin-its-ca) of the policy service, so whoever gets a certificate from any public CA can pose as it. On a chain, [one CA can vouch for a quorum](docs/guides/on-chain-policy.md#pin-their-cas) of the endpoints.',
-    },
-    {
       codes: ['PINS_CHANGED'],
       text: "The file has dropped a CA that a present or retired machine pins, or has a first pin. That machine's disk has the root, and still trusts the old CAs. [Change the pins](docs/guides/policy-service-operations.md#change-the-pins) says when you need a new root.",
     },
     {
       codes: ['GCP_OPEN'],
-      text: 'Replicas serve machines on GCP, and have not accepted the weaknesses of that. Google, and perhaps its customers, can get the keys of applications whose entries do not exclude GCP. [Close the gate](docs/releases/0.6.md#close-the-gate-for-gcp).',
+      text: 'Replicas serve machines in every project on GCP. Google, and perhaps its customers, can get the keys of applications whose entries do not exclude GCP. [Close the gate](docs/releases/0.6.md#close-the-gate-for-gcp).',
     },
     {
       codes: ['PEER_SILENT'],

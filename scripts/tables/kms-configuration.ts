@@ -18,6 +18,7 @@ export const page: Page = {
           'join',
           'join_ticket_file',
           'join_token_file',
+          'insecure_join_unbound',
           'handover',
           'onboard.public_key_handover',
           'backup',
@@ -47,7 +48,6 @@ export const page: Page = {
       'own evidence': { under: 'core', keys: ['attest_rpc_cert', 'evidence', 'evidence_queue'] },
       verification: { under: 'core', keys: ['caller_evidence_max_age', 'attestation'] },
       appraisal: { under: 'core', keys: ['appraisal'] },
-      profile: { under: 'core', keys: ['profile', 'accept'] },
       upstream: {
         keys: [
           'rpc.tls',

@@ -1,4 +1,3 @@
-import type { Weakness } from '../daemon/config/weakness.js';
 import { messageChain } from '../lib/errors/base.js';
 
 /** Runs steps of a service's start that open no listener, device or connection, and collects all that goes wrong. */
@@ -6,7 +5,7 @@ export class Rehearsal {
   readonly problems: string[] = [];
   /** Warnings, and what cannot be checked on this machine. */
   readonly notes: string[] = [];
-  readonly weaknesses: Weakness[] = [];
+  readonly weakChoices: string[] = [];
 
   /** @param key the setting to blame; null if the step's errors name it. @returns null if the step fails */
   async step<T>(key: string | null, run: () => T | Promise<T>): Promise<T | null> {

@@ -129,8 +129,7 @@ function takeIdle(keep: KeptConnection | undefined): RaTlsConnection | null {
 function wantsTokenFirst(host: string): KmsClientError {
   return new KmsClientError(
     'KMS_NOT_TRUSTED',
-    `${host} wants the admin token before it has proved the session, so none was sent. A KMS before 0.3 does that: ` +
-      'upgrade it first, or join it without core.require_session_binding and the profile strict-2',
+    `${host} wants the admin token before it has proved the session, so none was sent`,
     { kmsCode: 'UNAUTHORIZED' },
   );
 }

@@ -16,8 +16,7 @@ const ENVELOPE = new Set(['level', 'time', 'pid', 'hostname', 'msg']);
 /** The warnings of the simulator and of each replaced trust anchor, which all say the same. */
 const SIMULATION =
   /^(DEVELOPMENT PLATFORM: |Its evidence is signed by |Verifiers refuse it unless |the [\w -]+ trust anchor is not the vendor's)/;
-const SIMULATED =
-  'unsafe: simulated hardware is allowed, so evidence proves nothing; use this for nothing real (simulated-evidence)';
+const SIMULATED = 'unsafe: simulated hardware is allowed, so evidence proves nothing; use this for nothing real';
 
 /** True if standard error is a pseudo-terminal. A VM's console does not count, because the host collects it as a log. */
 export function isReadByPerson(): boolean {
@@ -53,14 +52,13 @@ export class TerminalLog {
 
   #words(entry: Entry): string | null {
     if (this.#showsAll()) return eventLine(entry);
-    const { level, msg = '', weakness } = entry;
-    if (weakness === 'simulated-evidence' || SIMULATION.test(msg)) {
+    const { level, msg = '' } = entry;
+    if (SIMULATION.test(msg)) {
       const line = this.#hasSaidSimulated ? null : SIMULATED;
       this.#hasSaidSimulated = true;
       return line;
     }
-    if (typeof weakness === 'string')
-      return `unsafe: ${/: ([^;]*)/.exec(msg)?.[1] ?? msg} (${weakness}${level < WARN ? ', accepted' : ''})`;
+    if ('weakChoices' in entry) return `unsafe: ${msg}`;
     // The announcement has the addresses. The first reading of a file lists all of it as changes.
     const isRepeated =
       /^serving( the KMS| the Verifier| Onboard|$)/.test(msg) || (this.#isStarting && 'changes' in entry);

@@ -115,7 +115,7 @@ function shown(entries: readonly object[], showsAll = false): string[] {
 
 test("a stranger's text stays on its line, without control characters", () => {
   const text = 'a\x1b[2J\r\n\x9b\u202eb';
-  const entries = [{ msg: text }, { msg: 'call', peer: text }, { [text]: [{ text }] }, { weakness: text }];
+  const entries = [{ msg: text }, { msg: 'call', peer: text }, { [text]: [{ text }] }, { weakChoices: [], msg: text }];
   const lines = shown(entries);
   expect(lines).toEqual(entries.map(() => expect.stringMatching(/^[ -~]+\n$/)));
 

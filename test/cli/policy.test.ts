@@ -98,9 +98,9 @@ it('revokes despite a mistake elsewhere, and reports that', async () => {
   expect(await revoke(undefined, { ...file, appId })).toMatchObject({ status: 1, json: { written: true } });
 });
 
-it('says that strict-2 refuses an entry without devices, until one is named', async () => {
+it('says that a KMS refuses an entry without devices, until one is named', async () => {
   const options = { ...(await fileWith(POLICY)), appId, composeHash: hash(0) };
-  const warnings = [expect.stringMatching(`strict-2.*apps.${appId}.allowAnyDevice`)];
+  const warnings = [expect.stringMatching(`a mistake.*apps.${appId}.allowAnyDevice`)];
   expect(await allow(undefined, options)).toMatchObject({ status: 0, warnings, json: { warnings } });
   expect(await allow(undefined, { ...options, device: [hash(1)] })).toMatchObject({ status: 0, warnings: [] });
 });

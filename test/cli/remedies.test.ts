@@ -10,7 +10,6 @@ import { parseAst } from 'vitest/node';
 import { createKmsApp } from '../../src/app/kms/kms.js';
 import { checkConfig } from '../../src/cli/config/check.js';
 import { checkKms } from '../../src/cli/kms/check/command.js';
-import { KMS_WEAKNESSES } from '../../src/kms/config/weaknesses.js';
 import { createDevelopmentCollateral } from '../../src/simulator/tdx/tdx-collateral.js';
 import { createDevelopmentTdxPki } from '../../src/simulator/tdx/tdx-pki.js';
 import { everyPlatform, machineNamed } from '../support/any-platform.js';
@@ -154,10 +153,9 @@ follows(['dstack kms refused'], 'the policy does not know the application', asyn
   expect(await succeeds(command.replace(/<.*>/, `"${configFile(kms.workspace)}"`))).toContain('composeHashes');
 });
 
-follows(['dstack kms check'], "a strict KMS lacks AMD's revocation list", async (advised) => {
+follows(['dstack kms check'], "a KMS lacks AMD's revocation list", async (advised) => {
   const workspace = createWorkspace();
-  const accept = Object.keys(KMS_WEAKNESSES).filter((id) => id !== 'snp-revocation-optional');
-  const strict = { ...everyPlatform(workspace), auth_api: { type: 'dev' }, profile: 'strict-2', accept };
+  const strict = { ...everyPlatform(workspace), auth_api: { type: 'dev' } };
   const kms = createKmsApp(configOf(workspace, strict));
   onTestFinished(() => kms.stop(0));
   await kms.start();
@@ -168,8 +166,8 @@ follows(['dstack kms check'], "a strict KMS lacks AMD's revocation list", async 
   await startAgent();
   const file = `"${configFile(workspace, strict)}"`;
   const command = advised((await doctor({ config })).mend?.remedy, 'dstack kms check').replace(/<.*>/, file);
-  expect(await runShown(command, temporaryFolder())).toMatch(/^1 .*failed +collateral .*snp-revocation-optional/s);
-  expect(await succeeds(`dstack kms status --config ${file}`)).toMatch(/warning +collateral .*snp-revocation-optional/);
+  expect(await runShown(command, temporaryFolder())).toMatch(/^1 .*failed +collateral .*amd_kds/s);
+  expect(await succeeds(`dstack kms status --config ${file}`)).toMatch(/warning +collateral .*amd_kds/);
 });
 
 follows(

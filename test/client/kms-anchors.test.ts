@@ -245,7 +245,7 @@ describe('a caller that demands binding', () => {
 
   it('takes no root from it as a replica that joins', async () => {
     const common = { evidence: machine, verifier, appraisal: STRICT_POLICY, clock, random: randomBytes, log: SILENT };
-    const source = createKmsKeySource({ ...common, requireSessionBinding: true, profile: {} });
+    const source = createKmsKeySource({ ...common, requireSessionBinding: true, insecureJoinUnbound: false });
     const admit = async (): Promise<void> => undefined;
     expect(await source.publicRoot({ url: kms.url, admit })).toHaveLength(33);
     await expect(source.publicRoot({ url: (await startImpostor(kms)).url, admit })).rejects.toMatchObject(NOT_TRUSTED);

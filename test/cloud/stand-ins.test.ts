@@ -6,16 +6,13 @@ import { Cloud } from '../support/machine/cloud/cloud.js';
 import type { Terminal } from '../support/machine/terminal.js';
 
 const KEY = { key: expect.stringMatching(/^[0-9a-f]{64}$/) };
-const WEAKNESSES =
-  'no-session-binding open-onboard open-handover unpinned-root unwatched-audit-log unreserved-names gcp-vtpm unlisted-gcp-images';
 
 const kmsFile = (contract: string, project: string, digest: string): string => `configs:
   kms.toml:
     content: |
       [core]
       cert_dir = "/var/lib/kms/keys"
-      profile = "strict-3"
-      accept = ${JSON.stringify(WEAKNESSES.split(' '))}
+      handover = "insecure-always"
       gcp_projects = ["${project}"]
       image.cache_dir = "/var/lib/kms/cache"
       auth_api.type = "chain"

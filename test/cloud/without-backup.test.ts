@@ -5,7 +5,7 @@ import { parse } from 'smol-toml';
 import { A_KEY, OPERATIONS, Operator, RECOVERY, SET_UP } from '../support/cloud-guide/operator.js';
 import { clonePhalasGuide } from '../support/gcp-guide/auth-service.js';
 import { BY_WALLET, deployWorkload } from '../support/gcp-guide/workload.js';
-import { accepting, TRUSTED_CAS } from '../support/machine/cloud/trust.js';
+import { TRUSTED_CAS } from '../support/machine/cloud/trust.js';
 import { LOCAL_KEY_PROVIDER } from '../support/machine/guest/launch.js';
 import { CHECKOUT } from '../support/machine/laptop.js';
 import { OS_IMAGES } from '../support/machine/os-images.js';
@@ -106,11 +106,8 @@ describe('a KMS without a backup that still runs after the change', () => {
   async function useImageForHosts(): Promise<void> {
     const { cloud, run } = operator;
     const settings = cloud.read('cloud/kms.toml');
-    expect(parse(settings)).toHaveProperty('core.profile', 'strict-4');
-    cloud.write(
-      'layer/kms.json',
-      JSON.stringify({ core: { accept: accepting(settings, 'core'), attestation: VENDOR_SETTINGS } }),
-    );
+    expect(parse(settings)).toHaveProperty('core.cert_dir');
+    cloud.write('layer/kms.json', JSON.stringify({ core: { attestation: VENDOR_SETTINGS } }));
     const image = 'registry.example.com/dstack-kms:for-hosts';
     await run(`cp -r ${VENDOR_FOLDER} ~/layer/vendors &&
       printf '%s\\n' "FROM $KMS_IMAGE" 'COPY vendors ${VENDOR_FOLDER}' 'COPY kms.json /etc/kms/' 'ENV NODE_EXTRA_CA_CERTS=${TRUSTED_CAS}' >~/layer/Dockerfile &&

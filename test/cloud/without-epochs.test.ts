@@ -2,8 +2,7 @@ import { afterAll, beforeAll, describe, expect, it } from 'vitest';
 import { A_KEY, OPERATIONS, Operator, RECOVERY, SET_UP } from '../support/cloud-guide/operator.js';
 import { Thief } from '../support/cloud-guide/thief.js';
 
-const WEAKER_CHECK =
-  's/^\\[core\\]/&\\nenforce_self_authorization = false/; s/^accept = \\[/&"no-self-authorization",/';
+const WEAKER_CHECK = 's/^\\[core\\]/&\\nenforce_self_authorization = false/';
 const REFUSED = { error: expect.any(String) };
 
 describe('contracts without epochs, and the weaker check of hosts', () => {

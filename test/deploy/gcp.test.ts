@@ -5,7 +5,6 @@ import { existsSync, statSync } from 'node:fs';
 import { parse as parseToml } from 'smol-toml';
 import { beforeEach, expect, test } from 'vitest';
 import { type KmsConfig, parseKmsConfig } from '../../src/kms/config/kms-config.js';
-import { assertKmsProfile, kmsWeaknesses } from '../../src/kms/config/weaknesses.js';
 import { COMPOSE, requireCompose } from '../support/deploy/compose-program.js';
 import { simulateDockerEngine } from '../support/deploy/docker-engine.js';
 import { ROOT_KEY } from '../support/deploy/filled-template.js';
@@ -47,13 +46,9 @@ test('the first and a later machine load strictly, can make a backup, and publis
     ['kms-2', 'kms-1', [ROOT_KEY]],
   ] as const) {
     const { config, variables } = await boot(workstation, name);
-    assertKmsProfile(config);
-    const needed = kmsWeaknesses(config).map(({ id }) => id);
-    expect(config.profile.accepted.toSorted()).toEqual(needed.toSorted());
     const token = workstation.read(`${name}/admin.token`).trim();
     expect(config).toMatchObject({
       expectedRoots,
-      profile: { isStrict: true, edition: 4 },
       handover: 'window',
       reservedNames: [`${peer}.example.com`],
       backup: { threshold: 2, holders: { length: 3 } },
@@ -77,13 +72,12 @@ test('the first and a later machine load strictly, can make a backup, and publis
 test('settings with CRLF and $ arrive unchanged', async () => {
   const workstation = new Workstation();
   const siteName = '$A_KEY ${HOME} $$ & \\1 <image> <settings>';
-  const settings = workstation.read('kms.toml').replace('\nprofile', () => `\nsite_name = '${siteName}'\nprofile`);
+  const settings = workstation.read('kms.toml').replace('\ncert_dir', () => `\nsite_name = '${siteName}'\ncert_dir`);
   workstation.write('kms.toml', settings.replaceAll('\n', '\r\n'));
   workstation.write('root-0.json', JSON.stringify({ k256_pubkey: ROOT_KEY }));
   await workstation.run('pin_root root-0.json && describe_kms kms-1 us-central1-a');
   const { config } = await boot(workstation, 'kms-1');
   expect(config).toMatchObject({ siteName, expectedRoots: [ROOT_KEY], reservedNames: ['kms-2.example.com'] });
-  expect(config.profile.accepted).not.toContain('unpinned-root');
 });
 
 test('settings with a mistake describe no machine', async () => {

@@ -4,38 +4,30 @@ import { parse as parseToml } from 'smol-toml';
 import { describe, expect, test } from 'vitest';
 import { parse } from 'yaml';
 import { parseKmsConfig } from '../../src/kms/config/kms-config.js';
-import { assertKmsProfile, kmsWeaknesses } from '../../src/kms/config/weaknesses.js';
+import { kmsWeakChoices } from '../../src/kms/config/weak-choices.js';
 import { filled } from '../support/deploy/filled-template.js';
 
 // What deploy/kms/ has for container engines and clusters.
 
 const textOf = (path: string): string => readFileSync(fileURLToPath(new URL(`../../${path}`, import.meta.url)), 'utf8');
 
-function expectLoads(config: string, mayBeFirst = false): void {
+function expectLoads(config: string, weakChoices: readonly string[], mayBeFirst = false): void {
   const read = (text: string) => parseKmsConfig(parseToml(filled(text)), 'kms.toml', {});
-  const { join, expectedRoots, profile } = read(config);
-  expect([join.length > 0, expectedRoots?.length, profile.isStrict]).toEqual([true, 1, true]);
-  assertKmsProfile(read(config));
-  // The list accepts no more than the first KMS needs.
-  const first = read(
-    mayBeFirst ? config.replaceAll(/^.*\b(expected_root|join|auto_bootstrap_domain) =.*/gm, '') : config,
-  );
-  expect(
-    kmsWeaknesses(first)
-      .map(({ id }) => id)
-      .toSorted(),
-  ).toEqual(profile.accepted.toSorted());
+  const { join, expectedRoots } = read(config);
+  expect([join.length > 0, expectedRoots?.length]).toEqual([true, 1]);
+  expect(kmsWeakChoices(read(config))).toEqual(weakChoices);
+  if (mayBeFirst) read(config.replaceAll(/^.*\b(expected_root|join|auto_bootstrap_domain) =.*/gm, ''));
 }
 
 describe('Kubernetes', () => {
-  test('the KMS takes the configuration', () => expectLoads(textOf('deploy/kms/kubernetes/kms.toml')));
+  test('the KMS takes the configuration', () => expectLoads(textOf('deploy/kms/kubernetes/kms.toml'), []));
 });
 
 describe('Compose', () => {
   const text = textOf('deploy/kms/docker-compose.yaml');
   const file = parse(text) as { readonly configs: Readonly<Record<string, { readonly content: string }>> };
 
-  test('the KMS takes the configuration in it', () => expectLoads(file.configs['kms.toml']?.content ?? '', true));
+  test('the KMS takes the configuration in it', () => expectLoads(file.configs['kms.toml']?.content ?? '', [], true));
 });
 
 test('the chart has the version of the package', () => {

@@ -27,14 +27,6 @@ import { requireProgram } from '../support/require-program.js';
 const app = testApp('a workload on GCP');
 const kmsApp = testApp('a KMS on GCP');
 const A_KEY = /^[0-9a-f]{64}$/;
-/** What the replicas here lack beside the shipped settings. */
-const OF_THE_TEST = [
-  'simulated-evidence',
-  'unpinned-root',
-  'unwatched-audit-log',
-  'unreserved-names',
-  'no-collateral-cache',
-];
 
 beforeEach((context) => requireProgram(context, 'jq'));
 
@@ -53,15 +45,13 @@ async function listOf(boot: Boot, workstation = new Workstation()): Promise<obje
 async function kmsOf(composeFile: string, evidence: EvidenceSource): Promise<Replica> {
   const { configs, services } = parseYaml(composeFile);
   const { core } = parseToml(configs['kms.toml'].content) as { core: Record<string, never> };
-  const { profile, accept = [], gcp_projects, gcp_tdx_key_release, expected_root, handover, backup, image = {} } = core;
+  const { gcp_projects, gcp_tdx_key_release, expected_root, handover, backup, image = {} } = core;
   const replica = new Replica({ overrides: { clock, evidence } });
   const { known_measurements: path } = image as { known_measurements?: string };
   const mounted = services.kms.configs.find(({ target }: { target: string }) => target === path);
   const list = new Workstation();
   list.write('images.json', path === undefined ? '{}' : configs[mounted.source].content);
   const settings = {
-    profile,
-    accept: [...accept, ...OF_THE_TEST],
     gcp_projects,
     gcp_tdx_key_release,
     expected_root,

@@ -35,7 +35,6 @@ it('whoever follows the page has one root on KMSs that have joined, or come from
 
   const own: Record<string, string | (() => string)> = {
     ...simulatedVerdict(`${TRUST} --known-measurements images.json`),
-    'accept = [': 'accept = ["simulated-evidence", ',
     '<root public key>': root,
   };
   for (const name of ['kms-a', 'kms-b', 'kms-c']) {

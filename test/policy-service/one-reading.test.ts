@@ -14,7 +14,7 @@ const beside = (entry: object): object => ({
   apps: { ...SOUND.apps, [OTHER]: { composeHashes: [NOBODY.composeHash], ...entry } },
 });
 const strictCheck = (path: string) => {
-  const core = { profile: 'strict-2', enforce_self_authorization: false, auth_api: { type: 'file', file: { path } } };
+  const core = { enforce_self_authorization: false, auth_api: { type: 'file', file: { path } } };
   return tryPolicy(parseKmsConfig({ core }, 'test'));
 };
 

@@ -9,8 +9,8 @@ import { QuoteMetrics } from '../../attester/quote-metrics.js';
 import { QuoteService } from '../../attester/quote-service.js';
 import { attestingInTurn, queuedEvidence } from '../../attester/queued-evidence.js';
 import { RUNTIME_EVENT_PATHS } from '../../attester/runtime-events.js';
-import { agentWeaknesses } from '../../guest-agent/config/weaknesses.js';
-import { logWeaknesses, weaknessGauge } from '../weaknesses.js';
+import { agentWeakChoices } from '../../guest-agent/config/weak-choices.js';
+import { logWeakChoices } from '../../daemon/config/weak-choices.js';
 import type { AgentConfig } from '../../guest-agent/config/agent-config.js';
 import { REPORT_DATA_LENGTH } from '../../lib/crypto/report-data.js';
 import { messageChain } from '../../lib/errors/base.js';
@@ -102,8 +102,7 @@ export async function prepare(
   const { refusals, pinMistake } = checkStart({ config, compose, sys, runtimeEventLog, needsKeys });
   if (refusals[0] !== undefined) throw refusals[0].error;
   if (pinMistake !== null) log.warn({}, `mistake in the configuration: ${pinMistake}`);
-  const weaknesses = agentWeaknesses(config, compose);
-  logWeaknesses(weaknesses, log);
+  logWeakChoices(agentWeakChoices(config), log);
   const now = overrides.now ?? ((): number => performance.now());
   const metrics = new QuoteMetrics();
   const chosen =
@@ -213,7 +212,6 @@ export async function prepare(
           certificateEnds(shown),
           ...endings.metrics(),
           ...server.metrics(),
-          weaknessGauge(weaknesses),
           ...basicProcessMetrics(),
           ...(overrides.processMetrics?.() ?? []),
         ]),

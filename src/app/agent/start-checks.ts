@@ -2,7 +2,6 @@ import { baseUrl } from '../../client/kms-call.js';
 import { readRootPin } from '../../client/root-pin.js';
 import { NO_SYS_CONFIG, type SysConfig } from '../../client/sys-config.js';
 import type { AppCompose } from '../../guest-agent/app-compose.js';
-import { assertAgentProfile } from '../../guest-agent/config/weaknesses.js';
 import { kmsUrlsOf, localKeys } from '../../guest-agent/provisioning/agent-keys.js';
 import { externalAccess } from '../../guest-agent/provisioning/external-access.js';
 import { type KeySourceInputs, pinOf } from '../../guest-agent/provisioning/key-source.js';
@@ -42,7 +41,6 @@ export function checkStart({ config, compose, sys, runtimeEventLog, needsKeys }:
       found.refusals.push({ key, error });
     }
   };
-  step(null, () => assertAgentProfile(config, compose));
   step('default.core.root_ca', () => trustRoots(config.core.rootCa, SILENT, true));
   step('external.access', () => externalAccess(config, NO_SYS_CONFIG, SILENT));
   if (compose === null || !needsKeys) return found;

@@ -2,8 +2,13 @@ import { isAdministrator } from '../../http/caller/admin-credentials.js';
 import { peerText } from '../../http/caller/caller.js';
 import { rateLimitKey } from '../../http/caller/peer-key.js';
 import { createGuessLimit } from '../../http/caller/guess-limit.js';
-import { MIN_TOKEN, refusesShortTokens } from '../../kms/config/weaknesses.js';
-import { type AdminConfig, type AdminTcpConfig, hasTokenHandover, isOpenToAll } from '../../kms/config/admin-config.js';
+import {
+  type AdminConfig,
+  type AdminTcpConfig,
+  hasTokenHandover,
+  isOpenToAll,
+  MIN_TOKEN,
+} from '../../kms/config/admin-config.js';
 import { readAdminTls } from '../../kms/config/admin-tls.js';
 import { messageChain } from '../../lib/errors/base.js';
 import { type AdminDependencies, adminService } from '../../kms/handlers/admin.js';
@@ -41,7 +46,7 @@ export interface AdminListeners extends Pick<Listener, 'stop'> {
 export async function openAdminListeners(
   { socket, tcp }: AdminConfig,
   dependencies: AdminDependencies,
-  { config, log, releaseMetrics, replica }: KmsServices,
+  { log, releaseMetrics, replica }: KmsServices,
 ): Promise<AdminListeners> {
   const served = together(adminService(dependencies), urls(openapiUrl('admin')));
   const anyCall = createRequestHandler({
@@ -55,10 +60,7 @@ export async function openAdminListeners(
   const handler = onlyFor(replica, anyCall);
   // Files are read now, so that a mistake in them does not wait for the end of onboarding.
   const options = {
-    handler: asReplica(
-      replica,
-      tcp === null ? handler : guarded(tcp, refusesShortTokens(config.profile), handler, log),
-    ),
+    handler: asReplica(replica, tcp === null ? handler : guarded(tcp, handler, log)),
     trustedProxies: tcp?.trustedProxies,
     log,
   };
@@ -94,7 +96,7 @@ async function openSocket(path: string, handler: RequestHandler, log: Log): Prom
   }
 }
 
-function guarded(config: AdminTcpConfig, refusesShort: boolean, handler: RequestHandler, log: Log): RequestHandler {
+function guarded(config: AdminTcpConfig, handler: RequestHandler, log: Log): RequestHandler {
   const { token, tokenHash, htpasswdFile } = config;
   if (isOpenToAll(config)) return handler;
   const credentials = { token, tokenHash, checkPassword: htpasswdFile === null ? null : htpasswdCheck(htpasswdFile) };
@@ -106,9 +108,9 @@ function guarded(config: AdminTcpConfig, refusesShort: boolean, handler: Request
       if ((await isAdministrator(headers, tokens, MIN_TOKEN)) === true) return true;
       if ((headers.authorization ?? headers['x-admin-token']) === undefined) return false;
       return limited(rateLimitKey(peer), async () => {
-        if (refusesShort && (await isAdministrator(headers, tokens)) === true)
-          log.warn({}, `the admin token is refused: use ${MIN_TOKEN} characters or more, or accept short-admin-token`);
-        return isAdministrator(headers, credentials, refusesShort ? MIN_TOKEN : 0);
+        if ((await isAdministrator(headers, tokens)) === true)
+          log.warn({}, `the admin token is refused: use ${MIN_TOKEN} characters or more`);
+        return isAdministrator(headers, credentials, MIN_TOKEN);
       });
     },
     // A replica wants this proof before it parts with the token. The main port gives it to anybody, too.

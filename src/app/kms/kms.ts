@@ -121,7 +121,6 @@ class KmsProcess implements KmsApp {
           needRestart: [...services.needRestart()],
           life: this.life === 'stopped' ? 'starting' : this.life,
           version: appVersionHeader(build),
-          weaknesses: [...services.weaknesses],
           auditForecast: this.#serving?.audit().growth?.forecast() ?? undefined,
           rootPublicKey: this.#serving?.decisions().release.keyring.current.k256.publicKey ?? null,
         }),

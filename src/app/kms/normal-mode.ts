@@ -28,7 +28,6 @@ import { openFleetView, watchPeers } from './fleet-view.js';
 import type { KmsServices } from './services.js';
 import { watchServingKms } from '../../kms/readiness/checks.js';
 import type { Waiting } from '../../kms/epochs/await-root-epoch.js';
-import { weaknessGauge } from '../weaknesses.js';
 import { REPORT_DATA_LENGTH } from '../../lib/crypto/report-data.js';
 import { startsQuickly } from '../../lib/config/quick-start.js';
 import { signsInJavaScript } from '../../lib/crypto/secp256k1-choice.js';
@@ -47,7 +46,7 @@ import type { RequestHandler } from '../../http/connection.js';
 import { LateHandler } from '../../http/late-handler.js';
 import type { ServedRoots } from '../../kms/epochs/served-roots.js';
 import { acrossActivation } from '../../kms/handlers/across-activation.js';
-import { trustsSimulatedHardware } from '../../kms/config/weaknesses.js';
+import { trustsSimulatedHardware } from '../../kms/config/simulated-hardware.js';
 import { readAdminTls } from '../../kms/config/admin-tls.js';
 import type { ShownRoots } from '../../kms/epochs/shown-roots.js';
 import type { ClientHello, TlsIdentity } from '../../http/caller/tls-session.js';
@@ -260,7 +259,6 @@ function endsOf({ endings, clock }: KmsServices, shown: ReadonlyMap<string, stri
 
 function metricsOf(services: KmsServices): readonly Metric[] {
   return [
-    weaknessGauge(services.weaknesses),
     ...services.releaseMetrics.metrics(),
     ...services.sources.metrics(),
     ...services.policy.metrics(),

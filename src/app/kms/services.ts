@@ -6,9 +6,7 @@ import type { TrustRoots } from '../../attestation/trust-roots.js';
 import type { ConfigNews } from '../../lib/config/config-files.js';
 import type { KmsConfig } from '../../kms/config/kms-config.js';
 import { unwritableFolders } from '../../kms/config/unwritable-folders.js';
-import type { Weakness } from '../../daemon/config/weakness.js';
 import { withActualAudit } from '../../kms/audit/directory.js';
-import { assertKmsProfile, kmsWeaknesses, requiresSnpRevocationList } from '../../kms/config/weaknesses.js';
 import { ConfigError } from '../../lib/errors/config-error.js';
 import type { AdmissionRules } from '../../kms/admission/admit.js';
 import { KmsEndings, watchedCollateral } from '../../kms/endings/kms-endings.js';
@@ -79,7 +77,6 @@ export interface KmsServices {
   /** The part of `config` that replicas compare. */
   readonly settings: Settings;
   readonly needRestart: () => readonly string[];
-  readonly weaknesses: readonly Weakness[];
   readonly log: Log;
   readonly records: RecordLog;
   readonly build: BuildVersion;
@@ -122,7 +119,6 @@ export async function createKmsServices(config: KmsConfig, overrides: KmsOverrid
   const environment = overrides.environment ?? {};
   if (overrides.roots === undefined) assertDevelopmentApart(config);
   const actual = await withActualAudit(config, log);
-  assertKmsProfile(actual);
   logSettings(actual, log);
   for (const { setting, folder, problem } of await unwritableFolders(config))
     log.error({ directory: folder }, `${setting}: ${problem}`);
@@ -164,7 +160,7 @@ export async function createKmsServices(config: KmsConfig, overrides: KmsOverrid
     appraisal: config.appraisal,
     images: policy.images,
     ...releaseGatesOf(config),
-    requireSnpRevocationList: requiresSnpRevocationList(config.profile),
+    requireSnpRevocationList: true,
     amdListSeen: (product, isCurrent) => void withoutAmdList[isCurrent ? 'delete' : 'add'](product),
     acceptedUnchecked: ({ appId, osImageHash }, unchecked) =>
       log.warn({ appId, osImageHash, unchecked }, 'accepted without a check, as core.image allows for this image'),
@@ -189,7 +185,6 @@ export async function createKmsServices(config: KmsConfig, overrides: KmsOverrid
     config,
     settings: sharedSettings(config),
     needRestart: overrides.needRestart ?? (() => []),
-    weaknesses: kmsWeaknesses(actual),
     log,
     records: overrides.records ?? log,
     build,
@@ -225,7 +220,7 @@ export async function createKmsServices(config: KmsConfig, overrides: KmsOverrid
     withoutAmdList,
     trustDomain: new TrustDomain(config.identity),
     handover: new Handover(config.handover, () => performance.now(), config.publicHandover),
-    keySource: createKmsKeySource({ ...config, evidence: queued, verifier, clock, random, log }),
+    keySource: createKmsKeySource({ ...config, evidence: queued, verifier, clock, random }),
     releaseMetrics: new KmsMetrics(),
   };
 }

@@ -1,20 +1,20 @@
 import type { AuthApiConfig } from '../../kms/config/auth-api-config.js';
 import type { KmsConfig } from '../../kms/config/kms-config.js';
 import { describeChain } from '../../kms/config/chain-config.js';
-import { kmsWeaknesses } from '../../kms/config/weaknesses.js';
+import { kmsWeakChoices } from '../../kms/config/weak-choices.js';
 import { hex } from '../../lib/encoding/hex.js';
 import type { RootKeys } from '../../kms/keys/root-keys.js';
 import { webhookAddress } from '../../kms/policy/webhook/webhook-address.js';
 import { certificateEnd } from '../../lib/x509/certificate-end.js';
 import { locationOfKeys } from '../../kms/store/open-key-store.js';
 import type { Log } from '../../lib/log/log.js';
-import { logWeaknesses } from '../weaknesses.js';
+import { logWeakChoices } from '../../daemon/config/weak-choices.js';
 
-/** Logs the kind of policy, the weaknesses, and settings that have no effect. */
+/** Logs the kind of policy, the weak choices, and settings that have no effect. */
 export function logSettings(config: KmsConfig, log: Log): void {
   const { authApi, handover, image, withoutEffect } = config;
   log.info({ policy: authApi.type }, `policy: ${placeOf(authApi)}`);
-  logWeaknesses(kmsWeaknesses(config), log);
+  logWeakChoices(kmsWeakChoices(config), log);
   if (handover === 'off')
     log.info({}, 'no other KMS can join this one: see core.handover and core.onboard.public_key_handover');
   for (const text of withoutEffect) log.warn({}, `without effect: ${text}`);

@@ -5,7 +5,7 @@ import { parseKmsConfig, readKmsConfig } from '../../kms/config/kms-config.js';
 import { withActualAudit } from '../../kms/audit/directory.js';
 import { kmsConfigErrors } from '../../app/config-errors.js';
 import { otlpSettings } from '../../daemon/config/otlp-settings.js';
-import { weaknessLine } from '../../daemon/config/weakness.js';
+import { weakChoicesLines } from '../../daemon/config/weak-choices.js';
 import { messageChain } from '../../lib/errors/base.js';
 import { CommandError } from '../../lib/errors/command-error.js';
 import { ConfigError } from '../../lib/errors/config-error.js';
@@ -32,7 +32,7 @@ export async function checkConfig(
 ): Promise<CommandResult> {
   const file = service === 'kms' ? chosenKmsConfig(given) : given;
   try {
-    const [document, { problems, notes, weaknesses }] = await REHEARSALS[service](file, environment);
+    const [document, { problems, notes, weakChoices }] = await REHEARSALS[service](file, environment);
     if (problems.length > 0) throw new ConfigError('CONFIG_INVALID', `${sourceOf(document)}: ${problems.join('; ')}`);
     const traces = otlpSettings(environment);
     if (traces !== null) notes.push(`traces go to ${new URL(traces.url).origin}, which was not contacted`);
@@ -41,8 +41,8 @@ export async function checkConfig(
     const read = files.length === 0 ? 'no file: everything at its default' : files.join(', ');
     return {
       text: [`OK  ${read}`, ...notes],
-      warnings: weaknesses.map(weaknessLine),
-      json: { valid: true, files, notes, weaknesses },
+      warnings: weakChoicesLines(weakChoices),
+      json: { valid: true, files, notes, weak_choices: weakChoices },
     };
   } catch (error) {
     if (!(error instanceof ConfigError)) throw error;
@@ -74,10 +74,7 @@ async function checkKms(file: string | null, environment: Environment): Promise<
   const rehearsal = await (await import('../kms/check/rehearse-kms.js')).rehearseKms(actual);
   const { problems, notes } = rehearsal;
   if (actual !== config) {
-    const says = `the audit log ${(await tryAudit(actual)).says}`;
-    // Notes are not shown beside problems, and the profile's refusal does not name this cause.
-    if (problems.length > 0) problems.unshift(says);
-    else notes.push(`warning: ${says}`);
+    notes.push(`warning: the audit log ${(await tryAudit(actual)).says}`);
   }
   problems.unshift(...kmsConfigErrors(config, document));
   if (keys.status === 'warning') notes.push(`warning: the key directory ${keys.tried} ${keys.says}`);

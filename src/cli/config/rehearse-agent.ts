@@ -7,7 +7,7 @@ import { type AgentConfig, DEFAULT_CONFIG_FILES, parseAgentConfig } from '../../
 import { type ConfigDocument, readConfigFiles, sourceOf } from '../../lib/config/config-files.js';
 import { agentConfigErrors } from '../../app/config-errors.js';
 import type { ListenerConfig } from '../../daemon/config/listener-config.js';
-import { agentWeaknesses } from '../../guest-agent/config/weaknesses.js';
+import { agentWeakChoices } from '../../guest-agent/config/weak-choices.js';
 import { MAX_SOCKET_PATH } from '../../http/listen/unix-socket-file.js';
 import { SILENT } from '../../lib/log/log.js';
 import { CollateralFile } from '../../verifier/collateral/collateral-file.js';
@@ -57,7 +57,7 @@ export async function rehearseAgent(config: AgentConfig, document: ConfigDocumen
     readCompose(config, (mistake) => rehearsal.mistakes.push(mistake)),
   );
   const sys = await read(core.sysConfigFile, 'the system configuration', () => readSysConfig(config));
-  rehearsal.weaknesses.push(...agentWeaknesses(config, compose));
+  rehearsal.weakChoices.push(...agentWeakChoices(config));
   rehearsal.mistakes.push(...identityMistakes(config, compose === null || compose.keyProvider === 'kms'));
   const start = checkStart({ config, compose, sys, runtimeEventLog: RUNTIME_EVENT_PATHS.log, needsKeys: true });
   for (const { key, error } of start.refusals) rehearsal.refuse(key, error);

@@ -88,7 +88,6 @@ export const CODES = {
   UNKNOWN_KMS: ['risk', 'without'],
   VALUE_FROM_BEFORE_LEAK: ['risk', 'inspect'],
   LEAKED_TOKEN: ['risk', 'add-replicas'],
-  POLICY_UNPINNED: ['risk', 'inspect'],
   PINS_CHANGED: ['risk', 'inspect'],
   GCP_OPEN: ['risk', 'inspect'],
   PEER_SILENT: ['risk', 'inspect'],

@@ -1,5 +1,4 @@
 import { Admin, type GetStatusResponse } from '../../../gen/dstack/kms/v1/admin_pb.js';
-import { weaknessLine } from '../../daemon/config/weakness.js';
 import { hex } from '../../lib/encoding/hex.js';
 import type { CommandResult } from '../command-result.js';
 import { table } from '../table.js';
@@ -10,7 +9,7 @@ import { describeComparison } from '../../kms/replicas/peer-state.js';
 /** `dstack kms status`. The exit status is 1 when load balancers send callers elsewhere. */
 export async function getKmsStatus(call: AdminCall): Promise<CommandResult> {
   const status = await call(Admin.method.getStatus);
-  const { life, ready, version, checks, weaknesses } = status;
+  const { life, ready, version, checks } = status;
   return {
     text: [
       ...table([
@@ -27,7 +26,6 @@ export async function getKmsStatus(call: AdminCall): Promise<CommandResult> {
           detail.startsWith(reason) ? detail : [reason, detail].filter((text) => text !== '').join(': '),
         ]),
       ),
-      ...(weaknesses.length > 0 ? ['', ...weaknesses.map(weaknessLine)] : []),
     ],
     json: sentJson(status),
     status: ready ? 0 : 1,

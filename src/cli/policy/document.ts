@@ -69,7 +69,7 @@ export class PolicyDocument {
     return (this.#read.lenient = { parts, problems, lines: [...POLICY_FORMAT.lines(parts)] });
   }
 
-  /** The mistakes as the policy service and a KMS under strict-2 see them. They include the problems of `review`. */
+  /** The mistakes as the policy service and a KMS see them. They include the problems of `review`. */
   mistakes(): readonly string[] {
     return [...new Set([...this.review().problems, ...this.#strict.problems])];
   }

@@ -84,7 +84,7 @@ export function withProblems(
 ): CommandResult {
   const warnings = ofService.map(
     (mistake) =>
-      `Warning: the policy service and a KMS under strict-2 take this for a mistake, and refuse what it concerns: ${mistake}`,
+      `Warning: the policy service and a KMS take this for a mistake, and refuse what it concerns: ${mistake}`,
   );
   warnings.push(...ofEdit);
   return {

@@ -18,9 +18,8 @@ import { parseProxyAddress, type ProxyAddress } from '../../lib/config/proxy-add
 import { amdKdsUrlOrBlank, replacesRoots, rootCaTable } from '../../verifier/config/root-ca-config.js';
 import { simulatorOf, simulatorTable } from './simulator-config.js';
 import { socketsList } from './sockets-config.js';
-import { ignored } from '../../lib/config/unsupported.js';
+import { ignored, refuseRemoved, type RemovedSetting } from '../../lib/config/unsupported.js';
 import { camelCased, hexTextOrBlank, pathValue, textValue } from '../../lib/config/values.js';
-import { profileKeys, profileOf } from '../../daemon/config/weakness.js';
 import { checkPccsPins } from '../../verifier/config/pccs-url.js';
 
 /** The checked configuration of the Guest Agent; paths are as written. A listener that is switched off is null. */
@@ -80,7 +79,6 @@ const provisioningTable = z.strictObject({
 });
 
 const coreSchema = z.strictObject({
-  ...profileKeys,
   /** The application's keys. An enclave needs no such file. */
   keys_file: pathValue.default('/dstack/.host-shared/.appkeys.json'),
   /** The application's definition. An enclave needs no such file. */
@@ -200,6 +198,11 @@ const schema = z.strictObject({
   identity: agentIdentityTable.prefault({}),
 });
 
+const REMOVED_SETTINGS: readonly RemovedSetting[] = [
+  { key: 'default.core.profile', step: 'remove it: every default is the safe one' },
+  { key: 'default.core.accept', step: 'remove it, and the agent names each setting that you then need' },
+];
+
 /** A contradiction between settings; null when there is none. */
 function problemOf(core: z.infer<typeof coreSchema>): string | null {
   if (replacesRoots(core.root_ca) && !core.insecure_allow_external_trust_anchors)
@@ -234,6 +237,7 @@ export const DEFAULT_CONFIG_FILES = [
  * @throws ConfigError CONFIG_INVALID naming every offending key
  */
 export function parseAgentConfig(value: unknown, source: string) {
+  refuseRemoved(value, REMOVED_SETTINGS, source);
   const parsed = parseConfig(checkedSchema, value, source);
   const { workers: _workers, max_blocking: _blocking, temp_dir: _temp, limits: _limits, ...settings } = parsed.default;
   return camelCased({
@@ -251,7 +255,6 @@ export function parseAgentConfig(value: unknown, source: string) {
 
 function coreOf(raw: z.infer<typeof coreSchema>) {
   const {
-    accept: _accept,
     root_ca: rootCa,
     pccs_url: pccsUrls,
     evidence_queue: evidenceQueue,
@@ -262,7 +265,6 @@ function coreOf(raw: z.infer<typeof coreSchema>) {
   } = withCollateralCache(raw);
   return camelCased({
     ...settings,
-    profile: profileOf(raw),
     simulator: simulatorOf(raw.simulator),
     provisioning: camelCased(raw.provisioning),
     rootCa: camelCased(rootCa),

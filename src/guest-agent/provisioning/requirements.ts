@@ -15,8 +15,7 @@ const GPU_PERMISSIONS = ['allow_devtools', 'allow_debug', 'allow_insecure_boot']
 const MET_IF_FALSE = ['ephemeral_data_disk', 'attest_gpu'];
 
 /**
- * For an agent that is about to ask a KMS. Only `strict-2` stops the start, because measured files that started under an
- * earlier profile cannot be edited. A simulated machine stands for one with a boot flow, so it always only warns.
+ * For an agent that is about to ask a KMS. A simulated machine stands for one with a boot flow, so it only warns.
  * @param variant null where the platform is not known
  * @throws ConfigError CONFIG_INVALID naming the requirements
  */
@@ -27,7 +26,7 @@ export function checkRequirements(
   const requirements = parseJsonDocument(compose.text || '{}', 'app compose').optionalObject('requirements');
   if (requirements === null || bootFlowWroteKeys(runtimeEventLog)) return;
   const refuse = (message: string): void => {
-    if (config.core.platform === 'development' || config.core.profile.edition === undefined) log.warn({}, message);
+    if (config.core.platform === 'development') log.warn({}, message);
     else throw new ConfigError('CONFIG_INVALID', message);
   };
   const platforms = requirements.value('platforms') ?? null;

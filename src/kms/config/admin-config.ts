@@ -13,6 +13,9 @@ import { camelCased, hexTextOrBlank, pathOrBlank, pathValue, listenHost } from '
 export type AdminConfig = ReturnType<typeof adminOf>;
 export type AdminTcpConfig = NonNullable<AdminConfig['tcp']>;
 
+/** Characters. A random token of this length cannot be guessed, at any speed. */
+export const MIN_TOKEN = 20;
+
 /** `core.cert_dir` of the KMS. */
 export const certDirKey = pathValue.default('/etc/kms/certs');
 const adminSocketKey = pathOrBlank.optional();

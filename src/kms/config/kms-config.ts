@@ -21,7 +21,6 @@ import { REMOVED_KMS_SETTINGS } from './removed-settings.js';
 import { ignored, refuseRemoved } from '../../lib/config/unsupported.js';
 import { camelCased, textValue, pathOrBlank, pathValue } from '../../lib/config/values.js';
 import { isChainHash, readExpectedRoot } from './expected-root.js';
-import { profileKeys, profileOf } from '../../daemon/config/weakness.js';
 import { kmsIdentityTable } from '../../daemon/config/identity-config.js';
 import { readOnlyOf, readOnlyTable } from './read-only-config.js';
 
@@ -40,7 +39,6 @@ const kmsUrl = z
   });
 
 const core = z.strictObject({
-  ...profileKeys,
   /** The key directory. Only one process may use it, unless it is read-only. */
   cert_dir: certDirKey,
   /**
@@ -73,6 +71,11 @@ const core = z.strictObject({
    * `audit.peers`.
    */
   join_token_file: pathOrBlank.default(''),
+  /**
+   * Show that token and that ticket to a KMS which cannot prove the session, as that of upstream dstack cannot. Whoever
+   * has its TLS key can then get them.
+   */
+  insecure_join_unbound: z.boolean().default(false),
   /**
    * When a KMS that the policy lists can get the root keys. `policy` means always, and `off` never. With `window`, an
    * administrator must first run `dstack kms handover`.
@@ -243,7 +246,6 @@ export function parseKmsConfig(
   const problem = adminProblem(admin, raw.admin.insecure_no_auth);
   if (problem !== null) throw new ConfigError('CONFIG_INVALID', `${source}: ${folded.asWritten(problem)}`);
   const {
-    accept: _accept,
     expected_root: expectedRoots,
     join_ticket_file: joinTicketFile,
     join_token_file: joinTokenFile,
@@ -260,7 +262,6 @@ export function parseKmsConfig(
   } = raw;
   return camelCased({
     ...settings,
-    profile: profileOf(raw),
     rpc: rpcOf(rpc),
     onboard: onboardOf(raw.onboard),
     expectedRoots,

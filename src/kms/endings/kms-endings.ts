@@ -2,7 +2,6 @@ import type { CollateralGetter } from '../../attestation/collateral.js';
 import { certificateEnd } from '../../lib/x509/certificate-end.js';
 import type { Ending, EndingKind } from '../../lib/x509/ending.js';
 import type { KmsConfig } from '../config/kms-config.js';
-import { requiresSnpRevocationList } from '../config/weaknesses.js';
 import { MachineCertificates } from './machine-certificates.js';
 import { lastPins, policyServers } from './policy-servers.js';
 import { ServerWatch } from './server-watch.js';
@@ -16,10 +15,10 @@ interface Sources {
 }
 
 /** What vendors publish, as far as a release of this KMS can depend on it. */
-export function watchedCollateral({ sevSnpKeyRelease, profile }: KmsConfig): ReadonlySet<EndingKind> {
+export function watchedCollateral({ sevSnpKeyRelease }: KmsConfig): ReadonlySet<EndingKind> {
   const kinds = new Set<EndingKind>(['intel-collateral', 'google-list', 'google-ca']);
   if (sevSnpKeyRelease) kinds.add('amd-certificate');
-  if (sevSnpKeyRelease && requiresSnpRevocationList(profile)) kinds.add('amd-list');
+  if (sevSnpKeyRelease) kinds.add('amd-list');
   return kinds;
 }
 

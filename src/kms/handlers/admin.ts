@@ -31,7 +31,6 @@ export interface KmsStatus extends ReadinessReport, Partial<Awaited<ReturnType<F
   readonly needRestart: string[];
   readonly life: string;
   readonly version: string;
-  readonly weaknesses: { id: string; says: string; remedy: string; accepted: boolean }[];
   readonly auditForecast: AuditForecast | undefined;
   /** secp256k1 root public key; null while there are no root keys. */
   readonly rootPublicKey: Uint8Array | null;

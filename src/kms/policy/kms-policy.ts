@@ -1,5 +1,4 @@
 import { hash } from 'node:crypto';
-import { hasSnpFloor, requiresGcpRegisters } from '../config/weaknesses.js';
 import type { KmsConfig } from '../config/kms-config.js';
 import { Recent } from '../../lib/async/recent.js';
 import { SeenImages } from '../admission/seen-images.js';
@@ -18,7 +17,7 @@ import { pinWarnings } from '../config/pinned-cas.js';
 import { SeenRevision } from './seen-revision.js';
 import type { SignOfRoot } from './sign-of-root.js';
 import { IMAGES_FORMAT, KnownImagesFile, NO_KNOWN_IMAGES } from '../../verifier/images/known-images-file.js';
-import { policyFormat } from './file/policy-format.js';
+import { STRICT_POLICY_FORMAT } from './file/policy-format.js';
 import { type FileNews, type Format, type Parts, WatchedJsonFile } from '../../lib/config/watched-json-file.js';
 import { Failover } from './webhook/failover.js';
 import { probeWebhook } from './webhook/probe-webhook.js';
@@ -71,7 +70,7 @@ type Watch = <T extends Parts>(path: string, graceSeconds: number, format: Forma
 
 /** @param version for the User-Agent of webhook requests */
 export function createKmsPolicy(config: KmsConfig, version: string, log: Log): KmsPolicy {
-  const { attestation, authApi, image, profile, sevSnpKeyRelease } = config;
+  const { attestation, authApi, image, sevSnpKeyRelease } = config;
   const files: Pick<WatchedJsonFile<Parts>, 'check' | 'missingSeconds' | 'mistakes' | 'news'>[] = [];
   const now = (): number => performance.now();
   const watch: Watch = (path, graceSeconds, format) => {
@@ -86,7 +85,7 @@ export function createKmsPolicy(config: KmsConfig, version: string, log: Log): K
   const seenRevision = new SeenRevision(sourceOf(authApi), log);
   const deciding = whoDecides(config, version, watch, seenRevision, log);
   const completed = (authorizer: AppAuthorizer, warn: (text: string) => void): AppAuthorizer =>
-    namingDevices(withLocalSnpMinimum(authorizer, attestation.sevSnpTcbRequirements, warn, hasSnpFloor(profile)));
+    namingDevices(withLocalSnpMinimum(authorizer, attestation.sevSnpTcbRequirements, warn, true));
   const policy = {
     ...deciding,
     authorizer: completed(awaitingRecord(deciding.authorizer, seenRevision), (text) => log.warn({}, text)),
@@ -158,7 +157,7 @@ function heldAgainst(seen: SeenRevision, numbered: NumberedFile): PolicySource {
 }
 
 function whoDecides(
-  { authApi: config, rpc: { peerShare }, profile }: KmsConfig,
+  { authApi: config, rpc: { peerShare } }: KmsConfig,
   version: string,
   watch: Watch,
   seen: SeenRevision,
@@ -216,11 +215,7 @@ function whoDecides(
       };
     case 'file': {
       const { path, gracePeriodSeconds } = config;
-      const numbered = new NumberedFile(
-        (format) => watch(path, gracePeriodSeconds, format),
-        policyFormat(profile),
-        log,
-      );
+      const numbered = new NumberedFile((format) => watch(path, gracePeriodSeconds, format), STRICT_POLICY_FORMAT, log);
       const file = new FilePolicy(heldAgainst(seen, numbered));
       const isStale = (): boolean => numbered.file.missingSeconds > 0;
       return {
@@ -239,7 +234,7 @@ function whoDecides(
   }
 }
 
-function imageRules({ image, profile }: KmsConfig, files: ImageCache, seen: SeenImages, watch: Watch): ImageRules {
+function imageRules({ image }: KmsConfig, files: ImageCache, seen: SeenImages, watch: Watch): ImageRules {
   const { knownMeasurements, gcpFirmware, insecureAnyAcpiTables } = image;
   const known =
     knownMeasurements === null
@@ -250,7 +245,7 @@ function imageRules({ image, profile }: KmsConfig, files: ImageCache, seen: Seen
     gcpFirmware,
     files,
     insecureAnyAcpiTables: new Set(insecureAnyAcpiTables),
-    requiresGcpRegisters: requiresGcpRegisters(profile),
+    requiresGcpRegisters: false,
     isNoKernelDigest: async (digest) => seen.has(digest) || files.hasChecksumFile(digest),
   };
 }

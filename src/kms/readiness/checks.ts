@@ -1,4 +1,3 @@
-import type { Profile } from '../../daemon/config/weakness.js';
 import { AppraisalError } from '../../lib/errors/appraisal-error.js';
 import { messageChain } from '../../lib/errors/base.js';
 import { CollateralError } from '../../lib/errors/collateral-error.js';
@@ -25,8 +24,7 @@ const LITTLE_DISK = 64 * 1024 * 1024;
 /** Milliseconds for which a clock that was set back is a warning. It may have been wrong before, by years. */
 const SET_BACK_MS = DAY * 1000;
 
-export const WITHOUT_AMD_LIST =
-  'mend core.attestation.urls.amd_kds or collateral_file, or put snp-revocation-optional into core.accept to go without the list';
+export const WITHOUT_AMD_LIST = 'mend core.attestation.urls.amd_kds or collateral_file';
 
 /** The parts of a KMS that the checks read. */
 export interface WatchedServices {
@@ -45,7 +43,6 @@ export interface WatchedServices {
   readonly clock: () => number;
   readonly config: {
     readonly enforceSelfAuthorization: boolean;
-    readonly profile: Pick<Profile, 'edition'>;
     readonly attestation: { readonly collateralCache: Omit<CollateralCacheConfig, 'directory'> };
   };
 }
@@ -73,10 +70,7 @@ export function watchServingKms(
 
   readiness.set('policy', async () => {
     // Together, so that they share one answer of the policy.
-    const [ofPolicy, ofPlatform] = await Promise.all([
-      policyProblem(services, self),
-      ownPlatformProblem(services, self),
-    ]);
+    const [ofPolicy, ofPlatform] = await Promise.all([policyProblem(services, self), ownPlatformProblem(self)]);
     return together([ofPolicy, ofPlatform, ...services.policy.warnings()]);
   });
   readiness.set('audit log', () => auditProblem(audit));
@@ -147,15 +141,10 @@ export async function policyProblem(
   }
 }
 
-/** Boot flows since dstack 0.6.4 do without GetTempCaCert, so a released configuration may serve them and stays ready. */
-async function ownPlatformProblem(
-  { config }: Pick<WatchedServices, 'config'>,
-  self: SelfAuthorization,
-): Promise<Problem | null> {
+async function ownPlatformProblem(self: SelfAuthorization): Promise<Problem | null> {
   const refusal = await self.checkGate().catch((error: unknown) => error);
   if (!(refusal instanceof AppraisalError)) return null;
-  const problem = config.profile.edition === undefined ? warning : failed;
-  return problem('this KMS excludes the platform that it runs on, so agents and replicas get no keys', refusal.message);
+  return failed('this KMS excludes the platform that it runs on, so agents and replicas get no keys', refusal.message);
 }
 
 /** The policy is asked only once the KMS has verified its own evidence. */

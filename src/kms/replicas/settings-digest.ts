@@ -13,11 +13,7 @@ export type Settings = ReadonlyMap<string, string>;
 
 const nameHash = (name: string): Uint8Array => sha256(Buffer.from(name)).subarray(0, NAME_BYTES);
 const valueHash = (name: string, value: string): Uint8Array =>
-  sha256(Buffer.from(`${name}=${comparedValue(name, value)}`)).subarray(0, VALUE_BYTES);
-
-/** Once they have started, `strict-4` decides as `strict-3` does, so replicas may have either. */
-const comparedValue = (name: string, value: string): string =>
-  name === 'core.profile' && value === 'strict-4' ? 'strict-3' : value;
+  sha256(Buffer.from(`${name}=${value}`)).subarray(0, VALUE_BYTES);
 
 export function settingsDigest(settings: Settings): Uint8Array {
   return Buffer.concat([...settings].flatMap(([name, value]) => [nameHash(name), valueHash(name, value)]));

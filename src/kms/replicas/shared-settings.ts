@@ -28,6 +28,7 @@ const MAY_DIFFER: ReadonlySet<string> = new Set<Path>([
   'join',
   'joinTicketFile',
   'joinTokenFile',
+  'insecureJoinUnbound',
   'handover',
   'publicHandover',
   // Copies, mirrors and providers of the same facts.
@@ -95,11 +96,9 @@ function nameInFile(key: string): string {
 
 /** The configuration without secrets, and with one value for each setting of kms.toml. */
 function comparableForm(config: KmsConfig): object {
-  const { authApi, attestation, backup, profile } = config;
-  const strictness = profile.isStrict ? 'strict' : '';
+  const { authApi, attestation, backup } = config;
   return {
     ...config,
-    profile: profile.edition === undefined ? strictness : `strict-${profile.edition}`,
     backup: backup ?? { threshold: null, holders: null },
     authApi: authApi.type === 'webhook' ? { ...authApi, url: withoutSecrets(authApi.url) } : authApi,
     attestation: { ...attestation, sevSnpTcbRequirements: canonicalText(attestation.sevSnpTcbRequirements) },

@@ -1,7 +1,5 @@
 import type { AppraisalPolicy } from '../../attestation/appraisal/policy.js';
 import type { AttestationVerifier } from '../../attestation/evidence/attestation-verifier.js';
-import type { Profile } from '../../daemon/config/weakness.js';
-import type { Log } from '../../lib/log/log.js';
 import { KmsClientError } from '../../lib/errors/kms-client-error.js';
 import type { KeySource, KeySourceTarget } from './key-source.js';
 import type { RequestOf, ResponseOf } from '../../client/messages.js';
@@ -20,8 +18,8 @@ export interface KmsKeySourceOptions extends ClientCertificateOptions {
   readonly appraisal: AppraisalPolicy;
   /** True to take keys on a bound session only; otherwise sessions are bound where the source knows how. */
   readonly requireSessionBinding: boolean;
-  readonly profile: Pick<Profile, 'edition'>;
-  readonly log: Log;
+  /** True to show token and ticket to a source that cannot prove the session. */
+  readonly insecureJoinUnbound: boolean;
 }
 
 /**
@@ -96,37 +94,27 @@ interface Opened {
 }
 
 /**
- * Token and ticket follow the source's proof of the session. Upstream's KMS has no such proof, and the admin port of 0.2
- * wants the token first. Whoever has the TLS key of a KMS can pose as either, so `strict-2` shows them no secret.
+ * Token and ticket follow the source's proof of the session. Upstream's KMS has no such proof, and whoever has the TLS
+ * key of a KMS can pose as it.
  */
 async function getKmsKey(
   { call, request, signal }: Opened,
   session: KmsCallSession,
   { url, token, launchTicket }: KeySourceTarget,
-  { requireSessionBinding, profile, log }: KmsKeySourceOptions,
+  { requireSessionBinding, insecureJoinUnbound }: KmsKeySourceOptions,
 ): Promise<KmsKeys> {
   const ask = (how: Partial<KmsCallSession>): Promise<KmsKeys> =>
     call(token ? 'Admin.GetKmsKey' : 'GetKmsKey', request, { ...session, ...how }, signal);
-  const askUnbound = (error: unknown): Promise<KmsKeys> => {
-    if (!isWithoutCodes(error)) throw error;
-    return ask({ bind: false });
-  };
   try {
     return await ask({ bind: true });
   } catch (error) {
     if (requireSessionBinding || !(isWithoutCodes(error) || wantsTokenFirst(error))) throw error;
-    if (token || launchTicket) {
-      if (profile.edition !== undefined)
-        throw new KmsClientError(
-          'KMS_NOT_TRUSTED',
-          `${url} does not prove the session, so under the profile strict-${profile.edition} it gets neither token nor ticket: join a KMS of dstack-node 0.3 or later`,
-        );
-      log.warn(
-        { sourceUrl: url },
-        `${url} does not prove the session first, and gets the token or ticket all the same`,
+    if ((token || launchTicket) && !insecureJoinUnbound)
+      throw new KmsClientError(
+        'KMS_NOT_TRUSTED',
+        `${url} does not prove the session, so it gets neither token nor ticket: if it is a KMS of upstream dstack, set core.insecure_join_unbound = true`,
       );
-    }
-    return wantsTokenFirst(error) ? ask({ bind: true, tokenAfterProof: false }).catch(askUnbound) : askUnbound(error);
+    return ask({ bind: false });
   }
 }
 

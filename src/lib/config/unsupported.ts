@@ -24,7 +24,7 @@ export interface RemovedSetting {
   readonly key: string;
   /** The only value that is refused. Without it, every value is. */
   readonly value?: string | boolean;
-  /** What to do instead. */
+  /** What to do instead, as an imperative that follows "no longer exists, so". */
   readonly step: string;
 }
 
@@ -33,7 +33,9 @@ export function refuseRemoved(document: unknown, removed: readonly RemovedSettin
   const found = removed.flatMap(({ key, value, step }) => {
     const given = valueAt(document, key);
     if (given === undefined || (value !== undefined && given !== value)) return [];
-    return [`${key}${value === undefined ? '' : ` = ${JSON.stringify(value)}`} no longer exists: ${step}`];
+    return [
+      `${key}: ${value === undefined ? 'this setting' : `the value ${JSON.stringify(value)}`} no longer exists, so ${step}`,
+    ];
   });
   if (found.length > 0) throw new ConfigError('CONFIG_INVALID', `${source}: ${found.join('; ')}`);
 }

@@ -148,7 +148,6 @@ it.for(['with', 'without'])(
     expect((await client.call('GetAppKey')).json()).toMatchObject({ k256_key: expect.any(String) });
     const records = kms.log.filter(({ msg }) => msg === 'audit').map(({ record }) => String(record));
     expect(records).toContainEqual(expect.stringContaining('"release":"GetAppKey"'));
-    expect(kms.log).toContainEqual(expect.objectContaining({ weakness: 'unsynced-audit-log' }));
   },
 );
 

@@ -2,7 +2,6 @@
 import { mkdirSync, writeFileSync } from 'node:fs';
 import { describe, expect, it } from 'vitest';
 import { replayPcr } from '../../../src/attestation/tpm/pcrs.js';
-import { KMS_WEAKNESSES } from '../../../src/kms/config/weaknesses.js';
 import { sha256 } from '../../../src/lib/crypto/sha256.js';
 import { hex, readHex } from '../../../src/lib/encoding/hex.js';
 import { developmentPcrs } from '../../../src/simulator/nitro/nitro-platform.js';
@@ -77,19 +76,6 @@ describe('listed registers', () => {
     kms.listImages({ [GCP_CONFIG.os_image_hash]: [launchMeasurements(IMAGE)] });
     await kms.allow([machine]);
     expect(await kms.outcomes(machine)).toEqual(released);
-  });
-
-  it.each([
-    ['strict-2', [], released],
-    ['strict-3', [], refused('no registers for GCP are listed')],
-    ['strict-3', ['unlisted-gcp-images'], released],
-  ])('under %s, accepting %j, are demanded or not', async (profile, accepted, unlisted) => {
-    const others = Object.keys(KMS_WEAKNESSES).filter((id) => id !== 'unlisted-gcp-images');
-    const kms = await kmsForEveryPlatform({ profile, accept: [...others, ...accepted] });
-    await kms.allow([honest]);
-    expect(await kms.outcomes(honest)).toEqual(unlisted);
-    kms.listImages({ [hex(UKI)]: [REGISTERS] });
-    expect(await kms.outcomes(honest)).toEqual(released);
   });
 });
 

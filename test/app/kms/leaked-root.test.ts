@@ -8,7 +8,6 @@ import { afterEach, expect, it, onTestFinished } from 'vitest';
 import { createKmsApp } from '../../../src/app/kms/kms.js';
 import { STRICT_POLICY } from '../../../src/attestation/appraisal/policy.js';
 import { createKmsKeySource } from '../../../src/kms/roots/kms-key-source.js';
-import { SILENT } from '../../../src/lib/log/log.js';
 import { evidenceInCertificate } from '../../../src/attestation/ra-tls/sent-evidence.js';
 import { p256KeyFromPem } from '../../../src/lib/crypto/p256-pem.js';
 import { sessionReportData } from '../../../src/lib/crypto/session-report-data.js';
@@ -188,7 +187,7 @@ it('a joining KMS that requires bound sessions gives its token to no server with
   }
 });
 
-it('every joining KMS asks for the proof before it shows its token, and strict-2 never goes on without', async () => {
+it('every joining KMS asks for the proof before it shows its token, and goes on without only where its settings say so', async () => {
   const copy = copyOf(await startSource());
   const options = {
     evidence: machineOf(APP),
@@ -196,17 +195,16 @@ it('every joining KMS asks for the proof before it shows its token, and strict-2
     appraisal: STRICT_POLICY,
     clock,
     random: randomBytes,
-    log: SILENT,
   };
-  for (const [profile, status, body, later] of [
-    [{}, 200, '{"attestation":"00"}', []],
-    [{}, 401, '', ['Bearer t']],
-    [{}, 400, '{"error":"Service not found"}', ['Bearer t']],
-    [{ edition: 2 }, 401, '', []],
-    [{ edition: 2 }, 400, '{"error":"Service not found"}', []],
+  for (const [insecureJoinUnbound, status, body, later] of [
+    [true, 200, '{"attestation":"00"}', []],
+    [true, 400, '{"error":"Service not found"}', ['Bearer t']],
+    [true, 401, '', ['Bearer t']],
+    [false, 401, '', []],
+    [false, 400, '{"error":"Service not found"}', []],
   ] as const) {
     const { port, tokens } = await impostor(copy, status, body);
-    const source = createKmsKeySource({ ...options, profile, requireSessionBinding: false });
+    const source = createKmsKeySource({ ...options, insecureJoinUnbound, requireSessionBinding: false });
     const target = { url: `https://localhost:${port}`, token: 't', admit: async () => undefined };
     await expect(source.rootKeys(target)).rejects.toThrow();
     expect(tokens).toEqual([undefined, ...later]);

@@ -7,7 +7,6 @@ import { afterAll, beforeAll, describe, expect, it } from 'vitest';
 import type { KmsApp } from '../../../src/app/kms/kms.js';
 import { createKmsPolicy } from '../../../src/kms/policy/kms-policy.js';
 import { parseKmsConfig } from '../../../src/kms/config/kms-config.js';
-import { kmsWeaknesses } from '../../../src/kms/config/weaknesses.js';
 import { attestedClient, clock, configOf, createWorkspace, machineOf, testApp } from '../../support/development-kms.js';
 import { portOf } from '../../support/recorded-kms.js';
 import { TlsClient } from '../../support/tls-client.js';
@@ -136,19 +135,6 @@ describe('at start', () => {
     writeFileSync(path, JSON.stringify({ osImages: ['05'.repeat(32)] }));
     policy.reload();
     expect(said).toEqual(['the policy file has changed', 'the policy file can be used again']);
-  });
-
-  it.each([
-    ['http://auth-api:8000', 1],
-    ['http://10.0.0.1', 1],
-    ['http://127.evil.example', 1],
-    ['https://auth.example', 0],
-    ['http://localhost:8000', 0],
-    ['http://127.0.0.1:8000', 0],
-    ['http://[::1]:8000', 0],
-  ])('a policy service anybody on the path can speak for is said: %s', (url, lines) => {
-    const weaknesses = kmsWeaknesses(parseKmsConfig({ core: { auth_api: { webhook: { url } } } }, 'test'));
-    expect(weaknesses.filter(({ id }) => id === 'plain-http-policy')).toHaveLength(lines);
   });
 
   it('a development policy is refused where real EC2 instances would get keys', async () => {

@@ -10,7 +10,6 @@ import { vendorRoots } from '../../../src/attestation/roots/vendor-roots.js';
 import { NO_SNP_ROOTS } from '../../../src/attestation/trust-roots.js';
 import { trySnpMinimum } from '../../../src/cli/kms/check/sev-snp.js';
 import { parseKmsConfig } from '../../../src/kms/config/kms-config.js';
-import { KMS_WEAKNESSES } from '../../../src/kms/config/weaknesses.js';
 import { hex } from '../../../src/lib/encoding/hex.js';
 import { admit } from '../../../src/kms/admission/admit.js';
 import { NO_SNP_MINIMUM } from '../../../src/attestation/sev-snp/tcb-requirements.js';
@@ -150,18 +149,16 @@ it("a development policy, which allows every machine, does not trust AMD's built
   });
 });
 
-it('under the strict profile, the policy can only raise the minimum, and the revocation list is needed', async () => {
+it('the policy can only raise the minimum, and the revocation list is needed', async () => {
   const workspace = createWorkspace();
   const apps = { [hex(app.appId)]: { composeHashes: [hex(app.composeHash)], allowAnyDevice: true } };
   const machine = await verified(snp({ reportVersion: 5 }));
-  const outcome = async (local: object, published: object, revocationChecked: boolean, ...accepted: string[]) => {
+  const outcome = async (local: object, published: object, revocationChecked: boolean) => {
     const policy = { osImages: [hex(IMAGE)], apps, sevSnpTcbRequirements: [published] };
     writeFileSync(workspace.policyFile, JSON.stringify(policy));
     const base = configOf(workspace, everyPlatform(workspace));
     const { sevSnpTcbRequirements } = trustOf({ sev_snp_tcb_requirements_file: fileOf(JSON.stringify([local])) });
-    const others = Object.keys(KMS_WEAKNESSES).filter((id) => !id.startsWith('snp-'));
-    const profile = { isStrict: true, accepted: [...others, ...accepted] };
-    const config = { ...base, profile, attestation: { ...base.attestation, sevSnpTcbRequirements } };
+    const config = { ...base, attestation: { ...base.attestation, sevSnpTcbRequirements } };
     const { rules, close } = await createKmsServices(config, { clock });
     const given = { ...machine, platform: { ...machine.platform, revocationChecked } };
     const request = { verified: given, vmConfig: '', view: 'runtime', operation: 'app_get_key' } as const;
@@ -172,7 +169,5 @@ it('under the strict profile, the policy can only raise the minimum, and the rev
   expect(await outcome(MET, MET, true)).toBe('admitted');
   expect(await outcome(MET, MISSED, true)).toContain('microcode 84 < 85');
   expect(await outcome(MISSED, MET, true)).toContain('microcode 84 < 85');
-  expect(await outcome(MISSED, MET, true, 'snp-minimum-lowerable')).toBe('admitted');
   expect(await outcome(MET, MET, false)).toContain('no current revocation list');
-  expect(await outcome(MET, MET, false, 'snp-revocation-optional')).toBe('admitted');
 });

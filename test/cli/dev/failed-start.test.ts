@@ -132,7 +132,7 @@ describe('--replicas', () => {
     write('dev/fleet.toml', text.replace(/http:\/\/127\.0\.0\.1:\d+/, taken));
     await expect(fleet.startPolicyService(2)).rejects.toThrow('of the policy service is in use');
     const chain = `{ rpc_urls = ["${taken}"], chain_id = 1, kms_contract = "0x${'12'.repeat(20)}" }`;
-    const onChain = `accept = ["single-chain-endpoint"]\nauth_api = { type = "chain", chain = ${chain} }`;
+    const onChain = `auth_api = { type = "chain", insecure_allow_few_providers = true, chain = ${chain} }`;
     write('dev/fleet.toml', text.replace(/^policy = .*/m, '').replace(/auth_api.*/, onChain));
     await expect(fleet.startPolicyService(2)).rejects.toThrow('must keep its auth_api.webhook.url');
   });

@@ -33,7 +33,6 @@ async function siteWith({ files, core, keys }: Fault) {
 const outcome = (work: Promise<unknown>): Promise<string> => work.then(() => 'ok', messageChain);
 
 it.each<[string, Fault]>([
-  ['weakness simulated-evidence', { core: { profile: 'strict-2' } }],
   ['no KMS is pinned', { files: UNPINNED }],
   ['are different', { core: { provisioning: { key_provider_id: 'ab' } } }],
   ['No KMS URLs are set', { files: { kmsUrls: [] } }],

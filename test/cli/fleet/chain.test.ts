@@ -48,7 +48,10 @@ async function finish(command: string): Promise<string> {
 it('sets up two replicas', async () => {
   const chain = Object.entries(node.settings).map(([key, value]) => `auth_api.chain.${key} = ${JSON.stringify(value)}`);
   operator.edit(/^policy = .*/m, '');
-  operator.edit(/^auth_api.*/m, ['accept = ["single-chain-endpoint"]', 'auth_api.type = "chain"', ...chain].join('\n'));
+  operator.edit(
+    /^auth_api.*/m,
+    ['auth_api.insecure_allow_few_providers = true', 'auth_api.type = "chain"', ...chain].join('\n'),
+  );
   practice.addReplicas('a', 'b');
   await operator.run('apply', 4);
   await practice.deploy('a');

@@ -8,7 +8,6 @@ import { createKmsApp } from '../../../src/app/kms/kms.js';
 import { recordingJson } from '../../../src/attestation/recording.js';
 import { encodeAttestation } from '../../../src/attestation/wire/decode.js';
 import { checkKms } from '../../../src/cli/kms/check/command.js';
-import { KMS_WEAKNESSES } from '../../../src/kms/config/weaknesses.js';
 import { hex } from '../../../src/lib/encoding/hex.js';
 import { SILENT } from '../../../src/lib/log/log.js';
 import type { MachineName } from '../../../src/simulator/machines.js';
@@ -106,7 +105,7 @@ const silentEntry: Change = (kms) => {
     ...JSON.parse(kms.policy),
     apps: { [hex(APP.appId)]: { composeHashes: [hex(APP.composeHash)] } },
   });
-  return { profile: 'strict-2', accept: Object.keys(KMS_WEAKNESSES) };
+  return {};
 };
 
 const rotate: Change = async (kms) => void (await kms.rotate());
@@ -141,7 +140,7 @@ const FAULTS: readonly (readonly [string, Fault, string])[] = [
     { change: policyService((isKnown) => (isKnown ? 200 : 403)) },
     'warning policy',
   ],
-  ['an entry without devices under strict-2', { change: silentEntry }, 'failed policy'],
+  ['an entry without devices', { change: silentEntry }, 'failed policy'],
   ['altered TCB info', { change: alteringPccs }, 'failed evidence'],
   ['an expired collateral file', { change: collateralFile(NOW - 40 * 86_400) }, 'failed collateral'],
   ['a file without TCB info', { change: collateralFile(NOW, true) }, 'failed evidence'],
@@ -240,35 +239,24 @@ it('fails a joiner that excludes its own platform', async () => {
   expect((await checkKms(configFile(source.sibling(), joining), {})).text.at(-1)).toMatch(/^Failed: own platform\./);
 });
 
-it.each([
-  ['strict', 'warning'],
-  ['strict-2', 'failed'],
-])(
-  'the readiness of a KMS that excludes its own platform, under %s: %s',
-  async (profile, status) => {
-    const core = await runningOn('sev-snp', {
-      profile,
-      accept: Object.keys(KMS_WEAKNESSES),
-      enforce_self_authorization: true,
-    });
-    const kms = createKmsApp(configOf(createWorkspace(), core));
-    onTestFinished(() => kms.stop(0));
-    await kms.start();
-    const url = `https://localhost:${portOf(kms)}`;
-    const ready = async () =>
-      JSON.parse((await promisify(execFile)('curl', ['-qsk', '--noproxy', '*', `${url}/ready`])).stdout);
-    await expect.poll(ready, { timeout: 30_000 }).toMatchObject({
-      ready: status === 'warning',
-      checks: expect.arrayContaining([
-        { name: 'policy', status, reason: expect.stringContaining('excludes the platform') },
-      ]),
-    });
-    const { config, startAgent } = await site();
-    await startAgent();
-    expect((await doctor({ config, kmsUrl: [url] })).mend?.remedy).toContain('dstack kms status');
-  },
-  90_000,
-);
+it('a KMS that excludes its own platform is not ready', async () => {
+  const core = await runningOn('sev-snp', { enforce_self_authorization: true });
+  const kms = createKmsApp(configOf(createWorkspace(), core));
+  onTestFinished(() => kms.stop(0));
+  await kms.start();
+  const url = `https://localhost:${portOf(kms)}`;
+  const ready = async () =>
+    JSON.parse((await promisify(execFile)('curl', ['-qsk', '--noproxy', '*', `${url}/ready`])).stdout);
+  await expect.poll(ready, { timeout: 30_000 }).toMatchObject({
+    ready: false,
+    checks: expect.arrayContaining([
+      { name: 'policy', status: 'failed', reason: expect.stringContaining('excludes the platform') },
+    ]),
+  });
+  const { config, startAgent } = await site();
+  await startAgent();
+  expect((await doctor({ config, kmsUrl: [url] })).mend?.remedy).toContain('dstack kms status');
+}, 90_000);
 
 it('a KMS that excludes its own platform warns once, before it has root keys', async () => {
   const warnings: string[] = [];

@@ -2,7 +2,6 @@ import { spawnSync } from 'node:child_process';
 import { chmodSync, rmSync, statSync, writeFileSync } from 'node:fs';
 import { join } from 'node:path';
 import { expect, it, type TestContext } from 'vitest';
-import { KMS_WEAKNESSES } from '../../../src/kms/config/weaknesses.js';
 import { DSTACK } from '../../support/bin/command.js';
 import { configOf, createWorkspace } from '../../support/development-kms.js';
 import { requireProgram } from '../../support/require-program.js';
@@ -62,13 +61,5 @@ it('an audit folder that cannot be read fails', { timeout: 60_000 }, async (cont
 it('both checks name the folder that leaves the audit log without a place', { timeout: 60_000 }, async (context) => {
   const { at, checked } = await stoppedKms(context);
   rmSync(at('keys/audit'), { recursive: true });
-  const accept = Object.keys(KMS_WEAKNESSES).filter((id) => id !== 'unsynced-audit-log');
-  for (const [status, more] of [
-    [0, {}],
-    [1, { profile: 'strict-2', accept }],
-  ] as const)
-    for (const said of Object.values(checked('keys', 0o500, more))) {
-      expect(said).toMatch(new RegExp(`^${status} .*unsynced-audit-log`, 's'));
-      expect(said).toContain(`cannot write to ${at('keys')}`);
-    }
+  for (const said of Object.values(checked('keys', 0o500, {}))) expect(said).toContain(`cannot write to ${at('keys')}`);
 });

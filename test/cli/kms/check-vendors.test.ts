@@ -7,7 +7,6 @@ import { recordingJson } from '../../../src/attestation/recording.js';
 import { SNP_PRODUCTS } from '../../../src/attestation/sev-snp/product.js';
 import { encodeAttestation } from '../../../src/attestation/wire/decode.js';
 import { checkKms } from '../../../src/cli/kms/check/command.js';
-import { KMS_WEAKNESSES } from '../../../src/kms/config/weaknesses.js';
 import { hex } from '../../../src/lib/encoding/hex.js';
 import { developmentCrl } from '../../../src/simulator/development-certificate.js';
 import { seededKey } from '../../../src/simulator/seeded-keys.js';
@@ -24,8 +23,6 @@ const DAY = 86_400;
 const AWAY = `http://${CLOSED}`;
 const STRICT = {
   sev_snp_key_release: true,
-  profile: 'strict-2',
-  accept: Object.keys(KMS_WEAKNESSES).filter((id) => id !== 'snp-revocation-optional'),
 };
 
 function operator() {
@@ -77,20 +74,18 @@ it.each<[string, () => Promise<string>, RegExp]>([
     () => keyService([...lists({ products: ['Milan'], end: NOW - DAY }), ...lists()]),
     REFUSED,
   ],
-])("under strict-2, AMD's service %s", async (_, start, expected) =>
+])("AMD's service %s", async (_, start, expected) =>
   expect(await operator().check({ kds: await start() }, STRICT)).toMatch(expected),
 );
 
-it("a missing list of AMD's is a warning once the weakness is accepted, or the cache has the list", async () => {
+it("a missing list of AMD's is a warning once the cache has the list", async () => {
   const { at, check } = operator();
-  const accept = [...STRICT.accept, 'snp-revocation-optional'];
-  expect(await check({}, { ...STRICT, accept })).toMatch(/^0 .*warning +collateral [^\n]*AMD/s);
   const stored = lists().map(({ url, body }) => ({ url, body, kind: 'amd-crl' as const }));
   await createCertificateStore(at('cache'), IMPORTED_FILE).save(stored);
   expect(await check({}, STRICT)).toMatch(/^0 .*warning +collateral [^\n]*AMD[^\n]*cache/s);
 });
 
-it("under strict-2, a collateral file needs AMD's list", async () => {
+it("a collateral file needs AMD's list", async () => {
   const { at, check } = operator();
   const file = { collateral_file: at('collateral.json') };
   expect(await check({}, STRICT, file)).toMatch(REFUSED);

@@ -61,7 +61,7 @@ it('config check says whether a service would start, and names the mistakes', as
   const check = async (content: object): Promise<readonly [number | null, string]> => {
     writeFileSync(file, JSON.stringify(content));
     const { status, stdout, stderr } = await dstack(['config', 'check', 'kms', file]);
-    return [status, stdout.toString() + stderr.replaceAll(/^weakness .*\n/gm, '')];
+    return [status, stdout.toString() + stderr.replaceAll(/^weak choices: .*\n/gm, '')];
   };
   expect(await check({ core })).toEqual([
     0,

@@ -41,7 +41,6 @@ async function configuredImage(root: Root, policyUrl: string): Promise<string> {
     .replace('<root public key>', root.publicKey)
     .replaceAll('<KMS outside the cluster>:8000', `${NODE}:${OUTSIDE_PORT}`)
     .replace('<KMS outside the cluster>', NODE)
-    .replace('accept = [', 'accept = ["simulated-evidence", "plain-http-policy",')
     .replace('<DNS name that clients use for this KMS>', NODE)
     .replaceAll('<namespace>', 'default')
     .replace('https://<policy service>', policyUrl)

@@ -9,14 +9,11 @@ import { createAgentDirectory } from '../../support/agent-directory.js';
 const GOES_ON = 'asked for evidence';
 
 /** The warnings, and then the error, of a TDX machine whose device fails. */
-async function outcome(
-  requirements: object,
-  { platform = 'tdx', events = '', profile = 'strict-2' } = {},
-): Promise<string[]> {
+async function outcome(requirements: object, { platform = 'tdx', events = '' } = {}): Promise<string[]> {
   const compose = { manifest_version: '3', key_provider: 'kms', key_provider_id: 'ab', requirements };
   const files = createAgentDirectory({ compose, withKeys: false });
   onTestFinished(() => files.remove());
-  const config = files.config({ default: { core: { platform, profile, provisioning: { source: 'kms' } } } });
+  const config = files.config({ default: { core: { platform, provisioning: { source: 'kms' } } } });
   const [runtimeEventLog, said] = [join(files.path, 'events'), [] as string[]];
   writeFileSync(runtimeEventLog, events);
   await obtainKeys({
@@ -42,5 +39,4 @@ it.each<[string, object, object]>([
   expect(await outcome(unmet)).toEqual([expect.stringContaining(name)]);
   expect(await outcome(unmet, { events: '{"event":"storage-fs","payload":"emZz"}\n' })).toEqual([GOES_ON]);
   expect(await outcome(unmet, { platform: 'development' })).toEqual([expect.stringContaining(name), GOES_ON]);
-  expect(await outcome(unmet, { profile: 'strict' })).toEqual([expect.stringContaining(name), GOES_ON]);
 });

@@ -20,7 +20,7 @@ describe('KMS configuration', () => {
       certDir: '/etc/kms/certs',
       keyringDir: null,
       persist: true,
-      profile: { isStrict: false, accepted: [] },
+      insecureJoinUnbound: false,
       expectedRoots: null,
       join: [],
       joinTicketFile: null,

@@ -32,8 +32,6 @@ it.each([
   ['appraisal.measurements.device_id', {}, { appraisal: { measurements: { device_id: [] } } }],
   ['require_session_binding', {}, { require_session_binding: true }],
   ['aws_nitro_tpm_key_release', {}, { aws_nitro_tpm_key_release: true }],
-  ['profile', { profile: 'strict' }, { profile: 'strict-2' }],
-  ['profile', { profile: 'strict-2' }, { profile: 'strict-4' }],
   ['backup.holders', backup('a', 'c'), backup('a', 'd')],
   ['auth_api.type', file('/a'), chain()],
   ['auth_api.chain.chain_id', chain(), chain({ chain_id: 2 })],
@@ -53,15 +51,11 @@ it.each([
   expect(of(one)).toEqual(of(other));
 });
 
-it('lets a replica with pinned endpoints and strict-4 stand beside one of strict-3', () => {
-  const released = { ...chain(), profile: 'strict-3' };
-  const pinned = {
-    ...chain({ rpc_urls: [{ url: 'https://a.example', ca: pem(authority('a')) }] }),
-    profile: 'strict-4',
-  };
+it('lets a replica with pinned endpoints stand beside one without', () => {
+  const released = chain();
+  const pinned = chain({ rpc_urls: [{ url: 'https://a.example', ca: pem(authority('a')) }] });
   expect(settingsDigest(of(pinned))).toEqual(settingsDigest(of(released)));
   expect([between(pinned, released), between(released, pinned)]).toEqual([[], []]);
-  expect(of(pinned).get('core.profile')).toBe('strict-4');
 });
 
 it('shows no secret', () => {

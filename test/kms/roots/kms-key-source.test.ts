@@ -4,7 +4,6 @@ import { STRICT_POLICY } from '../../../src/attestation/appraisal/policy.js';
 import { createAttestationVerifier } from '../../../src/attestation/evidence/attestation-verifier.js';
 import { vendorRoots } from '../../../src/attestation/roots/vendor-roots.js';
 import { createKmsKeySource } from '../../../src/kms/roots/kms-key-source.js';
-import { SILENT } from '../../../src/lib/log/log.js';
 import { clock, machineOf, testApp } from '../../support/development-kms.js';
 import { startTestKms } from '../../support/test-kms.js';
 import { refusedWith } from '../../support/refused-with.js';
@@ -20,8 +19,7 @@ const source = createKmsKeySource({
   verifier,
   appraisal: STRICT_POLICY,
   requireSessionBinding: false,
-  profile: {},
-  log: SILENT,
+  insecureJoinUnbound: false,
   clock,
   random: randomBytes,
 });

@@ -12,7 +12,6 @@ import type { Files } from './images.js';
 /** The KMS runs on simulated TDX, and an agent asks only a KMS whose evidence it can verify. */
 export function trustInSimulatedKms({ directory }: Workspace): Files {
   const core = {
-    accept: ['simulated-evidence'],
     insecure_allow_external_trust_anchors: true,
     collateral_file: '/collateral.json',
     root_ca: { tdx: '/tdx-root.pem' },

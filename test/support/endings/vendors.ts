@@ -5,7 +5,6 @@ import * as asn1 from '@peculiar/asn1-x509';
 import { chooseKmsEvidence } from '../../../src/app/kms/evidence.js';
 import type { EvidenceSource } from '../../../src/attestation/evidence/evidence-source.js';
 import { type RecordedAnswer, recordingJson, targetOf } from '../../../src/attestation/recording.js';
-import { KMS_WEAKNESSES } from '../../../src/kms/config/weaknesses.js';
 import { SILENT } from '../../../src/lib/log/log.js';
 import { certificatePem, parsePemChain } from '../../../src/lib/x509/pem.js';
 import { crlDistributionPoint } from '../../../src/lib/x509/standard-extensions.js';
@@ -42,8 +41,7 @@ export function vendorKms(options: Pick<ReplicaOptions, 'port'> = {}) {
     ...options,
     overrides: { clock: () => time.now, log: { ...SILENT, warn: keep, error: keep } },
   });
-  const accept = Object.keys(KMS_WEAKNESSES).filter((id) => id !== 'snp-revocation-optional');
-  kms.core = { ...everyPlatform(kms.workspace), auth_api: { type: 'dev' }, profile: 'strict-2', accept };
+  kms.core = { ...everyPlatform(kms.workspace), auth_api: { type: 'dev' } };
   return { kms, time, logged };
 }
 

@@ -1,7 +1,6 @@
 import { mkdirSync, mkdtempSync, readFileSync, writeFileSync } from 'node:fs';
 import { tmpdir } from 'node:os';
 import { dirname, join } from 'node:path';
-import { KMS_WEAKNESSES } from '../../../src/kms/config/weaknesses.js';
 import { HOLDERS } from '../deploy/filled-template.js';
 import { escaped, SPARE_PIN } from '../deploy/policy-pins.js';
 import { dotted } from '../documented-fleet.js';
@@ -19,9 +18,7 @@ import { Vmm, VMM_TOKEN } from './vmm.js';
 export const KMS_URL = 'https://kms.example.com:12001';
 export const GATEWAY_APP_ID = '9a'.repeat(20);
 
-/** Its `accept` replaces that of the measured file. test/deploy/manifests.test.ts checks the shipped lists. */
 const SIMULATED_CORE = {
-  accept: Object.keys(KMS_WEAKNESSES),
   attestation: VENDOR_SETTINGS,
   image: { gcp_pcr0: [GCP_PCR0], download_url: IMAGE_URL },
 };

@@ -17,7 +17,7 @@ import type { Message } from "@bufbuild/protobuf";
  * Describes the file dstack/kms/v1/admin.proto.
  */
 export const file_dstack_kms_v1_admin: GenFile = /*@__PURE__*/
-  fileDesc("Chlkc3RhY2sva21zL3YxL2FkbWluLnByb3RvEg1kc3RhY2sua21zLnYxIkEKFkNsZWFySW1hZ2VDYWNoZVJlcXVlc3QSEgoKaW1hZ2VfaGFzaBgBIAEoCRITCgtjb25maWdfaGFzaBgCIAEoCSLqBAoRR2V0U3RhdHVzUmVzcG9uc2USDAoEbGlmZRgBIAEoCRIPCgd2ZXJzaW9uGAIgASgJEg0KBXJlYWR5GAMgASgIEi0KBmNoZWNrcxgEIAMoCzIdLmRzdGFjay5rbXMudjEuUmVhZGluZXNzQ2hlY2sSEwoLazI1Nl9wdWJrZXkYBSABKAwSEAoIaGFuZG92ZXIYBiABKAkSHQoVaGFuZG92ZXJfc2Vjb25kc19sZWZ0GAcgASgNEisKCndlYWtuZXNzZXMYCCADKAsyFy5kc3RhY2sua21zLnYxLldlYWtuZXNzEhUKDXBvbGljeV9kaWdlc3QYCSABKAkSNQoPc2hhcmVkX3NldHRpbmdzGAogAygLMhwuZHN0YWNrLmttcy52MS5TaGFyZWRTZXR0aW5nEhIKCnJvb3RfZXBvY2gYCyABKA0SGAoQaGVsZF9yb290X2hhc2hlcxgMIAMoDBIWCg5iYWNrZWRfdXBfaGFzaBgNIAEoDBIUCgxuZWVkX3Jlc3RhcnQYDiADKAkSLAoFcGVlcnMYDyADKAsyHS5kc3RhY2sua21zLnYxLlBlZXJDb21wYXJpc29uEjQKDmF1ZGl0X2ZvcmVjYXN0GBAgASgLMhwuZHN0YWNrLmttcy52MS5BdWRpdEZvcmVjYXN0EjYKD3BvbGljeV9yZXZpc2lvbhgRIAEoCzIdLmRzdGFjay5rbXMudjEuUG9saWN5UmV2aXNpb24SPwoRc2VydmljZV9yZXZpc2lvbnMYEiADKAsyHi5kc3RhY2sua21zLnYxLlNlcnZpY2VSZXZpc2lvbkIEkLUYASJDCg5Qb2xpY3lSZXZpc2lvbhIOCgZudW1iZXIYASABKA0SDAoEaGFzaBgCIAEoCRITCgtpc19yZWZ1c2luZxgDIAEoCCIvCg9TZXJ2aWNlUmV2aXNpb24SDgoGbnVtYmVyGAEgASgNEgwKBGhhc2gYAiABKAkiaAoNQXVkaXRGb3JlY2FzdBIVCg1ieXRlc19wZXJfZGF5GAEgASgEEhEKCWRheXNfbGVmdBgCIAEoDRIWCg5yZXRlbnRpb25fZGF5cxgDIAEoDRIVCg1sYWNraW5nX2J5dGVzGAQgASgEIiwKDVNoYXJlZFNldHRpbmcSDAoEbmFtZRgBIAEoCRINCgV2YWx1ZRgCIAEoCSJICg5QZWVyQ29tcGFyaXNvbhILCgN1cmwYASABKAkSEwoLZGlmZmVyZW5jZXMYAiADKAkSFAoMbm90X2NvbXBhcmVkGAMgASgJIkYKCFdlYWtuZXNzEgoKAmlkGAEgASgJEgwKBHNheXMYAiABKAkSDgoGcmVtZWR5GAMgASgJEhAKCGFjY2VwdGVkGAQgASgIIk4KDlJlYWRpbmVzc0NoZWNrEgwKBG5hbWUYASABKAkSDgoGc3RhdHVzGAIgASgJEg4KBnJlYXNvbhgDIAEoCRIOCgZkZXRhaWwYBCABKAkiZwoOUmVsb2FkUmVzcG9uc2USDwoHY2hhbmdlcxgBIAMoCRIUCgxuZWVkX3Jlc3RhcnQYAiADKAkSEAoIcHJvYmxlbXMYAyADKAkSHAoOZXBvY2hfcHJvYmxlbXMYBCADKAlCBJC1GAEidAoSQWNrbm93bGVkZ2VSZXF1ZXN0Eg4KBmJhY2t1cBgBIAEoCRINCgVhbGFybRgCIAEoCRIwCghhcmNoaXZlZBgDIAEoCzIeLmRzdGFjay5rbXMudjEuQXJjaGl2ZWRSZWNvcmRzEg0KBWNsb2NrGAQgASgEIhwKDERyYWluUmVxdWVzdBIMCgR1bmRvGAEgASgIIisKGFNldEhhbmRvdmVyV2luZG93UmVxdWVzdBIPCgdzZWNvbmRzGAEgASgNIkAKFExpc3RSZWZ1c2Fsc1Jlc3BvbnNlEigKCHJlZnVzYWxzGAEgAygLMhYuZHN0YWNrLmttcy52MS5SZWZ1c2FsIqICCgdSZWZ1c2FsEgwKBHJvbGUYASABKAkSEAoIcGxhdGZvcm0YAiABKAkSDgoGYXBwX2lkGAMgASgMEhQKDGNvbXBvc2VfaGFzaBgEIAEoDBIVCg1vc19pbWFnZV9oYXNoGAUgASgMEhEKCWRldmljZV9pZBgGIAEoDBIVCg1tcl9hZ2dyZWdhdGVkGAcgASgMEi0KB3JlYXNvbnMYCCADKAsyHC5kc3RhY2sua21zLnYxLlJlZnVzYWxSZWFzb24SLwoLdG9fcmVnaXN0ZXIYCSADKAsyGi5kc3RhY2sua21zLnYxLlBvbGljeUVudHJ5Eg0KBWNvdW50GAogASgNEhAKCGZpcnN0X2F0GAsgASgEEg8KB2xhc3RfYXQYDCABKAQiKwoNUmVmdXNhbFJlYXNvbhIMCgRjb2RlGAEgASgJEgwKBHRleHQYAiABKAkiKgoLUG9saWN5RW50cnkSDQoFcGxhY2UYASABKAkSDAoEdGV4dBgCIAEoCSImChRDaGVja0FwcEVwb2NoUmVxdWVzdBIOCgZhcHBfaWQYASABKAwiOAoVQ2hlY2tBcHBFcG9jaFJlc3BvbnNlEhAKCHByb2JsZW1zGAEgAygJEg0KBW5vdGVzGAIgAygJIioKF0xpc3RBcHBsaWNhdGlvbnNSZXF1ZXN0Eg8KB2FwcF9pZHMYASADKAkiowIKGExpc3RBcHBsaWNhdGlvbnNSZXNwb25zZRImCgdjYWxsZXJzGAEgAygLMhUuZHN0YWNrLmttcy52MS5DYWxsZXISDgoGZXh0ZW50GAIgASgJEhMKC3BvbGljeV9raW5kGAMgASgJEhQKB2dhdGV3YXkYBCABKAlIAIgBARISCgpjYW5kaWRhdGVzGAUgAygJEiIKBXN0YXlzGAYgAygLMhMuZHN0YWNrLmttcy52MS5TdGF5Eg4KBnNpbGVudBgHIAMoCRIPCgdkcm9wcGVkGAggAygJEhgKC29sZGVzdF9zdGF5GAkgASgNSAGIAQESFQoNb2xkZXN0X3NlcnZlZBgKIAEoDUIKCghfZ2F0ZXdheUIOCgxfb2xkZXN0X3N0YXkisQEKBkNhbGxlchIMCgR0aW1lGAEgASgEEg8KB3JlbGVhc2UYAiABKAkSDgoGYXBwX2lkGAMgASgJEhMKC2luc3RhbmNlX2lkGAQgASgJEg4KBmNsaWVudBgFIAEoCRISCgpyb290X2Vwb2NoGAYgASgNEhIKCmlzX2dhdGV3YXkYByABKAgSFAoMY29tcG9zZV9oYXNoGAggASgJEhUKDW9zX2ltYWdlX2hhc2gYCSABKAkiKgoEU3RheRIOCgZhcHBfaWQYASABKAkSEgoKcm9vdF9lcG9jaBgCIAEoDSI5ChZDcmVhdGVSb290RXBvY2hSZXF1ZXN0Eg8KB3JlcGxhY2UYASABKAgSDgoGbGVha2VkGAIgASgIIlkKFkZldGNoUm9vdEVwb2Noc1JlcXVlc3QSEgoKc291cmNlX3VybBgBIAEoCRIUCgxzb3VyY2VfdG9rZW4YAiABKAkSFQoNbGF1bmNoX3RpY2tldBgDIAEoCSKPAQoUUm9sbEJhY2tFcG9jaFJlcXVlc3QSFwoKcm9vdF9lcG9jaBgBIAEoDUgAiAEBEg4KBmFwcF9pZBgCIAEoDBIWCglhcHBfZXBvY2gYAyABKA1IAYgBARIZCgtmYWxzZV9hbGFybRgEIAEoCEIEkLUYAUINCgtfcm9vdF9lcG9jaEIMCgpfYXBwX2Vwb2NoIrIBChJSb290RXBvY2hzUmVzcG9uc2USKAoGZXBvY2hzGAEgAygLMhguZHN0YWNrLmttcy52MS5Sb290RXBvY2gSEAoIcHJvYmxlbXMYAiADKAkSDQoFbm90ZXMYAyADKAkSHAoUYXBwbGljYXRpb25fcHJvYmxlbXMYBCADKAkSMwoIZmluZGluZ3MYBSADKAsyGy5kc3RhY2sua21zLnYxLkVwb2NoRmluZGluZ0IEkLUYASI4CgxFcG9jaEZpbmRpbmcSDAoEY29kZRgBIAEoCRIMCgRwZWVyGAIgASgJEgwKBHRleHQYAyABKAkiigEKCVJvb3RFcG9jaBINCgVlcG9jaBgBIAEoDRINCgVzdGF0ZRgCIAEoCRIRCgljYV9wdWJrZXkYAyABKAwSEwoLazI1Nl9wdWJrZXkYBCABKAwSEgoKY2hhaW5faGFzaBgFIAEoDBITCgthdHRlc3RhdGlvbhgGIAEoDBIOCgZsZWFrZWQYByABKAgiVQoTUmVhZEF1ZGl0TG9nUmVxdWVzdBISCgpyb290X2Vwb2NoGAEgASgNEgwKBGZpbGUYAiABKAkSDgoGb2Zmc2V0GAMgASgNEgwKBHNpZ24YBCABKAgixgEKFFJlYWRBdWRpdExvZ1Jlc3BvbnNlEisKBGxvZ3MYASADKAsyHS5kc3RhY2sua21zLnYxLlN0b3JlZEF1ZGl0TG9nEikKBmFsYXJtcxgCIAMoCzIZLmRzdGFjay5rbXMudjEuQXVkaXRBbGFybRIQCghwcm9ibGVtcxgDIAMoCRIMCgRkYXRhGAQgASgMEgwKBHNpemUYBSABKA0SFQoNcHJldmlvdXNfZmlsZRgGIAEoCRIRCgluZXh0X2ZpbGUYByABKAkicAoOU3RvcmVkQXVkaXRMb2cSEgoKcm9vdF9lcG9jaBgBIAEoDRILCgNsb2cYAiABKAkSEgoKZmlyc3RfZmlsZRgDIAEoCRIRCglsYXN0X2ZpbGUYBCABKAkSFgoOc2lnbmVkX3JlY29yZHMYBSABKAQiTAoKQXVkaXRBbGFybRILCgNsb2cYASABKAkSCwoDdXJsGAIgASgJEhMKC3JlcGxhY2VkX2J5GAMgASgJEg8KB3JlY29yZHMYBCABKAQiSQoPQXJjaGl2ZWRSZWNvcmRzEgsKA2xvZxgBIAEoCRINCgVmaXJzdBgCIAEoBBIMCgRsYXN0GAMgASgEEgwKBGhlYWQYBCABKAky9QwKBUFkbWluElAKD0NsZWFySW1hZ2VDYWNoZRIlLmRzdGFjay5rbXMudjEuQ2xlYXJJbWFnZUNhY2hlUmVxdWVzdBoWLmdvb2dsZS5wcm90b2J1Zi5FbXB0eRJFCglHZXRTdGF0dXMSFi5nb29nbGUucHJvdG9idWYuRW1wdHkaIC5kc3RhY2sua21zLnYxLkdldFN0YXR1c1Jlc3BvbnNlEj8KBlJlbG9hZBIWLmdvb2dsZS5wcm90b2J1Zi5FbXB0eRodLmRzdGFjay5rbXMudjEuUmVsb2FkUmVzcG9uc2USPAoFRHJhaW4SGy5kc3RhY2sua21zLnYxLkRyYWluUmVxdWVzdBoWLmdvb2dsZS5wcm90b2J1Zi5FbXB0eRJLCgxMaXN0UmVmdXNhbHMSFi5nb29nbGUucHJvdG9idWYuRW1wdHkaIy5kc3RhY2sua21zLnYxLkxpc3RSZWZ1c2Fsc1Jlc3BvbnNlEksKDENyZWF0ZUJhY2t1cBIWLmdvb2dsZS5wcm90b2J1Zi5FbXB0eRojLmRzdGFjay5rbXMudjEuQ3JlYXRlQmFja3VwUmVzcG9uc2USSAoLQWNrbm93bGVkZ2USIS5kc3RhY2sua21zLnYxLkFja25vd2xlZGdlUmVxdWVzdBoWLmdvb2dsZS5wcm90b2J1Zi5FbXB0eRJUChFTZXRIYW5kb3ZlcldpbmRvdxInLmRzdGFjay5rbXMudjEuU2V0SGFuZG92ZXJXaW5kb3dSZXF1ZXN0GhYuZ29vZ2xlLnByb3RvYnVmLkVtcHR5EksKDkxpc3RSb290RXBvY2hzEhYuZ29vZ2xlLnByb3RvYnVmLkVtcHR5GiEuZHN0YWNrLmttcy52MS5Sb290RXBvY2hzUmVzcG9uc2USWgoNQ2hlY2tBcHBFcG9jaBIjLmRzdGFjay5rbXMudjEuQ2hlY2tBcHBFcG9jaFJlcXVlc3QaJC5kc3RhY2sua21zLnYxLkNoZWNrQXBwRXBvY2hSZXNwb25zZRJjChBMaXN0QXBwbGljYXRpb25zEiYuZHN0YWNrLmttcy52MS5MaXN0QXBwbGljYXRpb25zUmVxdWVzdBonLmRzdGFjay5rbXMudjEuTGlzdEFwcGxpY2F0aW9uc1Jlc3BvbnNlElsKD0NyZWF0ZVJvb3RFcG9jaBIlLmRzdGFjay5rbXMudjEuQ3JlYXRlUm9vdEVwb2NoUmVxdWVzdBohLmRzdGFjay5rbXMudjEuUm9vdEVwb2Noc1Jlc3BvbnNlElsKD0ZldGNoUm9vdEVwb2NocxIlLmRzdGFjay5rbXMudjEuRmV0Y2hSb290RXBvY2hzUmVxdWVzdBohLmRzdGFjay5rbXMudjEuUm9vdEVwb2Noc1Jlc3BvbnNlEk0KEERpc2NhcmRSb290RXBvY2gSFi5nb29nbGUucHJvdG9idWYuRW1wdHkaIS5kc3RhY2sua21zLnYxLlJvb3RFcG9jaHNSZXNwb25zZRJXCg1Sb2xsQmFja0Vwb2NoEiMuZHN0YWNrLmttcy52MS5Sb2xsQmFja0Vwb2NoUmVxdWVzdBohLmRzdGFjay5rbXMudjEuUm9vdEVwb2Noc1Jlc3BvbnNlElcKDFJlYWRBdWRpdExvZxIiLmRzdGFjay5rbXMudjEuUmVhZEF1ZGl0TG9nUmVxdWVzdBojLmRzdGFjay5rbXMudjEuUmVhZEF1ZGl0TG9nUmVzcG9uc2USSwoJR2V0S21zS2V5Eh8uZHN0YWNrLmttcy52MS5HZXRLbXNLZXlSZXF1ZXN0Gh0uZHN0YWNrLmttcy52MS5LbXNLZXlSZXNwb25zZRJeChJHZXRTZXNzaW9uRXZpZGVuY2USKC5kc3RhY2sua21zLnYxLkdldFNlc3Npb25FdmlkZW5jZVJlcXVlc3QaHi5kc3RhY2sua21zLnYxLlNlc3Npb25FdmlkZW5jZRJOChNHZXRTZXNzaW9uQ2hhbGxlbmdlEhYuZ29vZ2xlLnByb3RvYnVmLkVtcHR5Gh8uZHN0YWNrLmttcy52MS5TZXNzaW9uQ2hhbGxlbmdlElQKC0JpbmRTZXNzaW9uEiEuZHN0YWNrLmttcy52MS5CaW5kU2Vzc2lvblJlcXVlc3QaIi5kc3RhY2sua21zLnYxLkJpbmRTZXNzaW9uUmVzcG9uc2VCFVoTZHN0YWNrL2ttcy92MTtrbXN2MWIGcHJvdG8z", [file_dstack_kms_v1_backup, file_dstack_kms_v1_kms, file_dstack_options_v1_options, file_google_protobuf_empty]);
+  fileDesc("Chlkc3RhY2sva21zL3YxL2FkbWluLnByb3RvEg1kc3RhY2sua21zLnYxIkEKFkNsZWFySW1hZ2VDYWNoZVJlcXVlc3QSEgoKaW1hZ2VfaGFzaBgBIAEoCRITCgtjb25maWdfaGFzaBgCIAEoCSLPBAoRR2V0U3RhdHVzUmVzcG9uc2USDAoEbGlmZRgBIAEoCRIPCgd2ZXJzaW9uGAIgASgJEg0KBXJlYWR5GAMgASgIEi0KBmNoZWNrcxgEIAMoCzIdLmRzdGFjay5rbXMudjEuUmVhZGluZXNzQ2hlY2sSEwoLazI1Nl9wdWJrZXkYBSABKAwSEAoIaGFuZG92ZXIYBiABKAkSHQoVaGFuZG92ZXJfc2Vjb25kc19sZWZ0GAcgASgNEhUKDXBvbGljeV9kaWdlc3QYCSABKAkSNQoPc2hhcmVkX3NldHRpbmdzGAogAygLMhwuZHN0YWNrLmttcy52MS5TaGFyZWRTZXR0aW5nEhIKCnJvb3RfZXBvY2gYCyABKA0SGAoQaGVsZF9yb290X2hhc2hlcxgMIAMoDBIWCg5iYWNrZWRfdXBfaGFzaBgNIAEoDBIUCgxuZWVkX3Jlc3RhcnQYDiADKAkSLAoFcGVlcnMYDyADKAsyHS5kc3RhY2sua21zLnYxLlBlZXJDb21wYXJpc29uEjQKDmF1ZGl0X2ZvcmVjYXN0GBAgASgLMhwuZHN0YWNrLmttcy52MS5BdWRpdEZvcmVjYXN0EjYKD3BvbGljeV9yZXZpc2lvbhgRIAEoCzIdLmRzdGFjay5rbXMudjEuUG9saWN5UmV2aXNpb24SPwoRc2VydmljZV9yZXZpc2lvbnMYEiADKAsyHi5kc3RhY2sua21zLnYxLlNlcnZpY2VSZXZpc2lvbkIEkLUYAUoECAgQCVIKd2Vha25lc3NlcyJDCg5Qb2xpY3lSZXZpc2lvbhIOCgZudW1iZXIYASABKA0SDAoEaGFzaBgCIAEoCRITCgtpc19yZWZ1c2luZxgDIAEoCCIvCg9TZXJ2aWNlUmV2aXNpb24SDgoGbnVtYmVyGAEgASgNEgwKBGhhc2gYAiABKAkiaAoNQXVkaXRGb3JlY2FzdBIVCg1ieXRlc19wZXJfZGF5GAEgASgEEhEKCWRheXNfbGVmdBgCIAEoDRIWCg5yZXRlbnRpb25fZGF5cxgDIAEoDRIVCg1sYWNraW5nX2J5dGVzGAQgASgEIiwKDVNoYXJlZFNldHRpbmcSDAoEbmFtZRgBIAEoCRINCgV2YWx1ZRgCIAEoCSJICg5QZWVyQ29tcGFyaXNvbhILCgN1cmwYASABKAkSEwoLZGlmZmVyZW5jZXMYAiADKAkSFAoMbm90X2NvbXBhcmVkGAMgASgJIk4KDlJlYWRpbmVzc0NoZWNrEgwKBG5hbWUYASABKAkSDgoGc3RhdHVzGAIgASgJEg4KBnJlYXNvbhgDIAEoCRIOCgZkZXRhaWwYBCABKAkiZwoOUmVsb2FkUmVzcG9uc2USDwoHY2hhbmdlcxgBIAMoCRIUCgxuZWVkX3Jlc3RhcnQYAiADKAkSEAoIcHJvYmxlbXMYAyADKAkSHAoOZXBvY2hfcHJvYmxlbXMYBCADKAlCBJC1GAEidAoSQWNrbm93bGVkZ2VSZXF1ZXN0Eg4KBmJhY2t1cBgBIAEoCRINCgVhbGFybRgCIAEoCRIwCghhcmNoaXZlZBgDIAEoCzIeLmRzdGFjay5rbXMudjEuQXJjaGl2ZWRSZWNvcmRzEg0KBWNsb2NrGAQgASgEIhwKDERyYWluUmVxdWVzdBIMCgR1bmRvGAEgASgIIisKGFNldEhhbmRvdmVyV2luZG93UmVxdWVzdBIPCgdzZWNvbmRzGAEgASgNIkAKFExpc3RSZWZ1c2Fsc1Jlc3BvbnNlEigKCHJlZnVzYWxzGAEgAygLMhYuZHN0YWNrLmttcy52MS5SZWZ1c2FsIqICCgdSZWZ1c2FsEgwKBHJvbGUYASABKAkSEAoIcGxhdGZvcm0YAiABKAkSDgoGYXBwX2lkGAMgASgMEhQKDGNvbXBvc2VfaGFzaBgEIAEoDBIVCg1vc19pbWFnZV9oYXNoGAUgASgMEhEKCWRldmljZV9pZBgGIAEoDBIVCg1tcl9hZ2dyZWdhdGVkGAcgASgMEi0KB3JlYXNvbnMYCCADKAsyHC5kc3RhY2sua21zLnYxLlJlZnVzYWxSZWFzb24SLwoLdG9fcmVnaXN0ZXIYCSADKAsyGi5kc3RhY2sua21zLnYxLlBvbGljeUVudHJ5Eg0KBWNvdW50GAogASgNEhAKCGZpcnN0X2F0GAsgASgEEg8KB2xhc3RfYXQYDCABKAQiKwoNUmVmdXNhbFJlYXNvbhIMCgRjb2RlGAEgASgJEgwKBHRleHQYAiABKAkiKgoLUG9saWN5RW50cnkSDQoFcGxhY2UYASABKAkSDAoEdGV4dBgCIAEoCSImChRDaGVja0FwcEVwb2NoUmVxdWVzdBIOCgZhcHBfaWQYASABKAwiOAoVQ2hlY2tBcHBFcG9jaFJlc3BvbnNlEhAKCHByb2JsZW1zGAEgAygJEg0KBW5vdGVzGAIgAygJIioKF0xpc3RBcHBsaWNhdGlvbnNSZXF1ZXN0Eg8KB2FwcF9pZHMYASADKAkiowIKGExpc3RBcHBsaWNhdGlvbnNSZXNwb25zZRImCgdjYWxsZXJzGAEgAygLMhUuZHN0YWNrLmttcy52MS5DYWxsZXISDgoGZXh0ZW50GAIgASgJEhMKC3BvbGljeV9raW5kGAMgASgJEhQKB2dhdGV3YXkYBCABKAlIAIgBARISCgpjYW5kaWRhdGVzGAUgAygJEiIKBXN0YXlzGAYgAygLMhMuZHN0YWNrLmttcy52MS5TdGF5Eg4KBnNpbGVudBgHIAMoCRIPCgdkcm9wcGVkGAggAygJEhgKC29sZGVzdF9zdGF5GAkgASgNSAGIAQESFQoNb2xkZXN0X3NlcnZlZBgKIAEoDUIKCghfZ2F0ZXdheUIOCgxfb2xkZXN0X3N0YXkisQEKBkNhbGxlchIMCgR0aW1lGAEgASgEEg8KB3JlbGVhc2UYAiABKAkSDgoGYXBwX2lkGAMgASgJEhMKC2luc3RhbmNlX2lkGAQgASgJEg4KBmNsaWVudBgFIAEoCRISCgpyb290X2Vwb2NoGAYgASgNEhIKCmlzX2dhdGV3YXkYByABKAgSFAoMY29tcG9zZV9oYXNoGAggASgJEhUKDW9zX2ltYWdlX2hhc2gYCSABKAkiKgoEU3RheRIOCgZhcHBfaWQYASABKAkSEgoKcm9vdF9lcG9jaBgCIAEoDSI5ChZDcmVhdGVSb290RXBvY2hSZXF1ZXN0Eg8KB3JlcGxhY2UYASABKAgSDgoGbGVha2VkGAIgASgIIlkKFkZldGNoUm9vdEVwb2Noc1JlcXVlc3QSEgoKc291cmNlX3VybBgBIAEoCRIUCgxzb3VyY2VfdG9rZW4YAiABKAkSFQoNbGF1bmNoX3RpY2tldBgDIAEoCSKPAQoUUm9sbEJhY2tFcG9jaFJlcXVlc3QSFwoKcm9vdF9lcG9jaBgBIAEoDUgAiAEBEg4KBmFwcF9pZBgCIAEoDBIWCglhcHBfZXBvY2gYAyABKA1IAYgBARIZCgtmYWxzZV9hbGFybRgEIAEoCEIEkLUYAUINCgtfcm9vdF9lcG9jaEIMCgpfYXBwX2Vwb2NoIrIBChJSb290RXBvY2hzUmVzcG9uc2USKAoGZXBvY2hzGAEgAygLMhguZHN0YWNrLmttcy52MS5Sb290RXBvY2gSEAoIcHJvYmxlbXMYAiADKAkSDQoFbm90ZXMYAyADKAkSHAoUYXBwbGljYXRpb25fcHJvYmxlbXMYBCADKAkSMwoIZmluZGluZ3MYBSADKAsyGy5kc3RhY2sua21zLnYxLkVwb2NoRmluZGluZ0IEkLUYASI4CgxFcG9jaEZpbmRpbmcSDAoEY29kZRgBIAEoCRIMCgRwZWVyGAIgASgJEgwKBHRleHQYAyABKAkiigEKCVJvb3RFcG9jaBINCgVlcG9jaBgBIAEoDRINCgVzdGF0ZRgCIAEoCRIRCgljYV9wdWJrZXkYAyABKAwSEwoLazI1Nl9wdWJrZXkYBCABKAwSEgoKY2hhaW5faGFzaBgFIAEoDBITCgthdHRlc3RhdGlvbhgGIAEoDBIOCgZsZWFrZWQYByABKAgiVQoTUmVhZEF1ZGl0TG9nUmVxdWVzdBISCgpyb290X2Vwb2NoGAEgASgNEgwKBGZpbGUYAiABKAkSDgoGb2Zmc2V0GAMgASgNEgwKBHNpZ24YBCABKAgixgEKFFJlYWRBdWRpdExvZ1Jlc3BvbnNlEisKBGxvZ3MYASADKAsyHS5kc3RhY2sua21zLnYxLlN0b3JlZEF1ZGl0TG9nEikKBmFsYXJtcxgCIAMoCzIZLmRzdGFjay5rbXMudjEuQXVkaXRBbGFybRIQCghwcm9ibGVtcxgDIAMoCRIMCgRkYXRhGAQgASgMEgwKBHNpemUYBSABKA0SFQoNcHJldmlvdXNfZmlsZRgGIAEoCRIRCgluZXh0X2ZpbGUYByABKAkicAoOU3RvcmVkQXVkaXRMb2cSEgoKcm9vdF9lcG9jaBgBIAEoDRILCgNsb2cYAiABKAkSEgoKZmlyc3RfZmlsZRgDIAEoCRIRCglsYXN0X2ZpbGUYBCABKAkSFgoOc2lnbmVkX3JlY29yZHMYBSABKAQiTAoKQXVkaXRBbGFybRILCgNsb2cYASABKAkSCwoDdXJsGAIgASgJEhMKC3JlcGxhY2VkX2J5GAMgASgJEg8KB3JlY29yZHMYBCABKAQiSQoPQXJjaGl2ZWRSZWNvcmRzEgsKA2xvZxgBIAEoCRINCgVmaXJzdBgCIAEoBBIMCgRsYXN0GAMgASgEEgwKBGhlYWQYBCABKAky9QwKBUFkbWluElAKD0NsZWFySW1hZ2VDYWNoZRIlLmRzdGFjay5rbXMudjEuQ2xlYXJJbWFnZUNhY2hlUmVxdWVzdBoWLmdvb2dsZS5wcm90b2J1Zi5FbXB0eRJFCglHZXRTdGF0dXMSFi5nb29nbGUucHJvdG9idWYuRW1wdHkaIC5kc3RhY2sua21zLnYxLkdldFN0YXR1c1Jlc3BvbnNlEj8KBlJlbG9hZBIWLmdvb2dsZS5wcm90b2J1Zi5FbXB0eRodLmRzdGFjay5rbXMudjEuUmVsb2FkUmVzcG9uc2USPAoFRHJhaW4SGy5kc3RhY2sua21zLnYxLkRyYWluUmVxdWVzdBoWLmdvb2dsZS5wcm90b2J1Zi5FbXB0eRJLCgxMaXN0UmVmdXNhbHMSFi5nb29nbGUucHJvdG9idWYuRW1wdHkaIy5kc3RhY2sua21zLnYxLkxpc3RSZWZ1c2Fsc1Jlc3BvbnNlEksKDENyZWF0ZUJhY2t1cBIWLmdvb2dsZS5wcm90b2J1Zi5FbXB0eRojLmRzdGFjay5rbXMudjEuQ3JlYXRlQmFja3VwUmVzcG9uc2USSAoLQWNrbm93bGVkZ2USIS5kc3RhY2sua21zLnYxLkFja25vd2xlZGdlUmVxdWVzdBoWLmdvb2dsZS5wcm90b2J1Zi5FbXB0eRJUChFTZXRIYW5kb3ZlcldpbmRvdxInLmRzdGFjay5rbXMudjEuU2V0SGFuZG92ZXJXaW5kb3dSZXF1ZXN0GhYuZ29vZ2xlLnByb3RvYnVmLkVtcHR5EksKDkxpc3RSb290RXBvY2hzEhYuZ29vZ2xlLnByb3RvYnVmLkVtcHR5GiEuZHN0YWNrLmttcy52MS5Sb290RXBvY2hzUmVzcG9uc2USWgoNQ2hlY2tBcHBFcG9jaBIjLmRzdGFjay5rbXMudjEuQ2hlY2tBcHBFcG9jaFJlcXVlc3QaJC5kc3RhY2sua21zLnYxLkNoZWNrQXBwRXBvY2hSZXNwb25zZRJjChBMaXN0QXBwbGljYXRpb25zEiYuZHN0YWNrLmttcy52MS5MaXN0QXBwbGljYXRpb25zUmVxdWVzdBonLmRzdGFjay5rbXMudjEuTGlzdEFwcGxpY2F0aW9uc1Jlc3BvbnNlElsKD0NyZWF0ZVJvb3RFcG9jaBIlLmRzdGFjay5rbXMudjEuQ3JlYXRlUm9vdEVwb2NoUmVxdWVzdBohLmRzdGFjay5rbXMudjEuUm9vdEVwb2Noc1Jlc3BvbnNlElsKD0ZldGNoUm9vdEVwb2NocxIlLmRzdGFjay5rbXMudjEuRmV0Y2hSb290RXBvY2hzUmVxdWVzdBohLmRzdGFjay5rbXMudjEuUm9vdEVwb2Noc1Jlc3BvbnNlEk0KEERpc2NhcmRSb290RXBvY2gSFi5nb29nbGUucHJvdG9idWYuRW1wdHkaIS5kc3RhY2sua21zLnYxLlJvb3RFcG9jaHNSZXNwb25zZRJXCg1Sb2xsQmFja0Vwb2NoEiMuZHN0YWNrLmttcy52MS5Sb2xsQmFja0Vwb2NoUmVxdWVzdBohLmRzdGFjay5rbXMudjEuUm9vdEVwb2Noc1Jlc3BvbnNlElcKDFJlYWRBdWRpdExvZxIiLmRzdGFjay5rbXMudjEuUmVhZEF1ZGl0TG9nUmVxdWVzdBojLmRzdGFjay5rbXMudjEuUmVhZEF1ZGl0TG9nUmVzcG9uc2USSwoJR2V0S21zS2V5Eh8uZHN0YWNrLmttcy52MS5HZXRLbXNLZXlSZXF1ZXN0Gh0uZHN0YWNrLmttcy52MS5LbXNLZXlSZXNwb25zZRJeChJHZXRTZXNzaW9uRXZpZGVuY2USKC5kc3RhY2sua21zLnYxLkdldFNlc3Npb25FdmlkZW5jZVJlcXVlc3QaHi5kc3RhY2sua21zLnYxLlNlc3Npb25FdmlkZW5jZRJOChNHZXRTZXNzaW9uQ2hhbGxlbmdlEhYuZ29vZ2xlLnByb3RvYnVmLkVtcHR5Gh8uZHN0YWNrLmttcy52MS5TZXNzaW9uQ2hhbGxlbmdlElQKC0JpbmRTZXNzaW9uEiEuZHN0YWNrLmttcy52MS5CaW5kU2Vzc2lvblJlcXVlc3QaIi5kc3RhY2sua21zLnYxLkJpbmRTZXNzaW9uUmVzcG9uc2VCFVoTZHN0YWNrL2ttcy92MTtrbXN2MWIGcHJvdG8z", [file_dstack_kms_v1_backup, file_dstack_kms_v1_kms, file_dstack_options_v1_options, file_google_protobuf_empty]);
 
 /**
  * ClearImageCacheRequest tells what to delete.
@@ -101,13 +101,6 @@ export type GetStatusResponse = Message<"dstack.kms.v1.GetStatusResponse"> & {
    * @generated from field: uint32 handover_seconds_left = 7;
    */
   handoverSecondsLeft: number;
-
-  /**
-   * The protections that the configuration lacks.
-   *
-   * @generated from field: repeated dstack.kms.v1.Weakness weaknesses = 8;
-   */
-  weaknesses: Weakness[];
 
   /**
    * Digest of the policy's meaning. Empty without root keys, and where the policy gives no digest or no answer.
@@ -357,48 +350,6 @@ export const PeerComparisonSchema: GenMessage<PeerComparison> = /*@__PURE__*/
   messageDesc(file_dstack_kms_v1_admin, 6);
 
 /**
- * Weakness is a protection that the configuration lacks.
- *
- * @generated from message dstack.kms.v1.Weakness
- */
-export type Weakness = Message<"dstack.kms.v1.Weakness"> & {
-  /**
-   * Its name in `core.accept`, such as `unpinned-root`.
-   *
-   * @generated from field: string id = 1;
-   */
-  id: string;
-
-  /**
-   * What it allows.
-   *
-   * @generated from field: string says = 2;
-   */
-  says: string;
-
-  /**
-   * The setting that removes it.
-   *
-   * @generated from field: string remedy = 3;
-   */
-  remedy: string;
-
-  /**
-   * Whether `core.accept` names it.
-   *
-   * @generated from field: bool accepted = 4;
-   */
-  accepted: boolean;
-};
-
-/**
- * Describes the message dstack.kms.v1.Weakness.
- * Use `create(WeaknessSchema)` to create a new message.
- */
-export const WeaknessSchema: GenMessage<Weakness> = /*@__PURE__*/
-  messageDesc(file_dstack_kms_v1_admin, 7);
-
-/**
  * ReadinessCheck is the result of one check behind `/ready`.
  *
  * @generated from message dstack.kms.v1.ReadinessCheck
@@ -438,7 +389,7 @@ export type ReadinessCheck = Message<"dstack.kms.v1.ReadinessCheck"> & {
  * Use `create(ReadinessCheckSchema)` to create a new message.
  */
 export const ReadinessCheckSchema: GenMessage<ReadinessCheck> = /*@__PURE__*/
-  messageDesc(file_dstack_kms_v1_admin, 8);
+  messageDesc(file_dstack_kms_v1_admin, 7);
 
 /**
  * ReloadResponse tells what has changed.
@@ -480,7 +431,7 @@ export type ReloadResponse = Message<"dstack.kms.v1.ReloadResponse"> & {
  * Use `create(ReloadResponseSchema)` to create a new message.
  */
 export const ReloadResponseSchema: GenMessage<ReloadResponse> = /*@__PURE__*/
-  messageDesc(file_dstack_kms_v1_admin, 9);
+  messageDesc(file_dstack_kms_v1_admin, 8);
 
 /**
  * AcknowledgeRequest says what an administrator has dealt with. Exactly one field must be set.
@@ -522,7 +473,7 @@ export type AcknowledgeRequest = Message<"dstack.kms.v1.AcknowledgeRequest"> & {
  * Use `create(AcknowledgeRequestSchema)` to create a new message.
  */
 export const AcknowledgeRequestSchema: GenMessage<AcknowledgeRequest> = /*@__PURE__*/
-  messageDesc(file_dstack_kms_v1_admin, 10);
+  messageDesc(file_dstack_kms_v1_admin, 9);
 
 /**
  * DrainRequest says which way.
@@ -543,7 +494,7 @@ export type DrainRequest = Message<"dstack.kms.v1.DrainRequest"> & {
  * Use `create(DrainRequestSchema)` to create a new message.
  */
 export const DrainRequestSchema: GenMessage<DrainRequest> = /*@__PURE__*/
-  messageDesc(file_dstack_kms_v1_admin, 11);
+  messageDesc(file_dstack_kms_v1_admin, 10);
 
 /**
  * SetHandoverWindowRequest says for how long.
@@ -564,7 +515,7 @@ export type SetHandoverWindowRequest = Message<"dstack.kms.v1.SetHandoverWindowR
  * Use `create(SetHandoverWindowRequestSchema)` to create a new message.
  */
 export const SetHandoverWindowRequestSchema: GenMessage<SetHandoverWindowRequest> = /*@__PURE__*/
-  messageDesc(file_dstack_kms_v1_admin, 12);
+  messageDesc(file_dstack_kms_v1_admin, 11);
 
 /**
  * ListRefusalsResponse lists refused machines since the KMS started, the one seen last first.
@@ -585,7 +536,7 @@ export type ListRefusalsResponse = Message<"dstack.kms.v1.ListRefusalsResponse">
  * Use `create(ListRefusalsResponseSchema)` to create a new message.
  */
 export const ListRefusalsResponseSchema: GenMessage<ListRefusalsResponse> = /*@__PURE__*/
-  messageDesc(file_dstack_kms_v1_admin, 13);
+  messageDesc(file_dstack_kms_v1_admin, 12);
 
 /**
  * Refusal is a machine with genuine evidence that got no keys. What it says of itself is true only if its OS image is.
@@ -683,7 +634,7 @@ export type Refusal = Message<"dstack.kms.v1.Refusal"> & {
  * Use `create(RefusalSchema)` to create a new message.
  */
 export const RefusalSchema: GenMessage<Refusal> = /*@__PURE__*/
-  messageDesc(file_dstack_kms_v1_admin, 14);
+  messageDesc(file_dstack_kms_v1_admin, 13);
 
 /**
  * RefusalReason is one check that failed.
@@ -711,7 +662,7 @@ export type RefusalReason = Message<"dstack.kms.v1.RefusalReason"> & {
  * Use `create(RefusalReasonSchema)` to create a new message.
  */
 export const RefusalReasonSchema: GenMessage<RefusalReason> = /*@__PURE__*/
-  messageDesc(file_dstack_kms_v1_admin, 15);
+  messageDesc(file_dstack_kms_v1_admin, 14);
 
 /**
  * PolicyEntry is something to register.
@@ -739,7 +690,7 @@ export type PolicyEntry = Message<"dstack.kms.v1.PolicyEntry"> & {
  * Use `create(PolicyEntrySchema)` to create a new message.
  */
 export const PolicyEntrySchema: GenMessage<PolicyEntry> = /*@__PURE__*/
-  messageDesc(file_dstack_kms_v1_admin, 16);
+  messageDesc(file_dstack_kms_v1_admin, 15);
 
 /**
  * CheckAppEpochRequest names an application.
@@ -760,7 +711,7 @@ export type CheckAppEpochRequest = Message<"dstack.kms.v1.CheckAppEpochRequest">
  * Use `create(CheckAppEpochRequestSchema)` to create a new message.
  */
 export const CheckAppEpochRequestSchema: GenMessage<CheckAppEpochRequest> = /*@__PURE__*/
-  messageDesc(file_dstack_kms_v1_admin, 17);
+  messageDesc(file_dstack_kms_v1_admin, 16);
 
 /**
  * CheckAppEpochResponse says whether its guests survive new keys.
@@ -788,7 +739,7 @@ export type CheckAppEpochResponse = Message<"dstack.kms.v1.CheckAppEpochResponse
  * Use `create(CheckAppEpochResponseSchema)` to create a new message.
  */
 export const CheckAppEpochResponseSchema: GenMessage<CheckAppEpochResponse> = /*@__PURE__*/
-  messageDesc(file_dstack_kms_v1_admin, 18);
+  messageDesc(file_dstack_kms_v1_admin, 17);
 
 /**
  * ListApplicationsRequest names applications that this KMS may not know.
@@ -809,7 +760,7 @@ export type ListApplicationsRequest = Message<"dstack.kms.v1.ListApplicationsReq
  * Use `create(ListApplicationsRequestSchema)` to create a new message.
  */
 export const ListApplicationsRequestSchema: GenMessage<ListApplicationsRequest> = /*@__PURE__*/
-  messageDesc(file_dstack_kms_v1_admin, 19);
+  messageDesc(file_dstack_kms_v1_admin, 18);
 
 /**
  * ListApplicationsResponse says how applications have called this KMS, and which root its policy gives them.
@@ -893,7 +844,7 @@ export type ListApplicationsResponse = Message<"dstack.kms.v1.ListApplicationsRe
  * Use `create(ListApplicationsResponseSchema)` to create a new message.
  */
 export const ListApplicationsResponseSchema: GenMessage<ListApplicationsResponse> = /*@__PURE__*/
-  messageDesc(file_dstack_kms_v1_admin, 20);
+  messageDesc(file_dstack_kms_v1_admin, 19);
 
 /**
  * Caller has the fields of an audit record that tell how an application fetches its keys.
@@ -970,7 +921,7 @@ export type Caller = Message<"dstack.kms.v1.Caller"> & {
  * Use `create(CallerSchema)` to create a new message.
  */
 export const CallerSchema: GenMessage<Caller> = /*@__PURE__*/
-  messageDesc(file_dstack_kms_v1_admin, 21);
+  messageDesc(file_dstack_kms_v1_admin, 20);
 
 /**
  * Stay keeps an application on a root.
@@ -998,7 +949,7 @@ export type Stay = Message<"dstack.kms.v1.Stay"> & {
  * Use `create(StaySchema)` to create a new message.
  */
 export const StaySchema: GenMessage<Stay> = /*@__PURE__*/
-  messageDesc(file_dstack_kms_v1_admin, 22);
+  messageDesc(file_dstack_kms_v1_admin, 21);
 
 /**
  * CreateRootEpochRequest asks for the next root.
@@ -1026,7 +977,7 @@ export type CreateRootEpochRequest = Message<"dstack.kms.v1.CreateRootEpochReque
  * Use `create(CreateRootEpochRequestSchema)` to create a new message.
  */
 export const CreateRootEpochRequestSchema: GenMessage<CreateRootEpochRequest> = /*@__PURE__*/
-  messageDesc(file_dstack_kms_v1_admin, 23);
+  messageDesc(file_dstack_kms_v1_admin, 22);
 
 /**
  * FetchRootEpochsRequest names a replica, as OnboardRequest does.
@@ -1061,7 +1012,7 @@ export type FetchRootEpochsRequest = Message<"dstack.kms.v1.FetchRootEpochsReque
  * Use `create(FetchRootEpochsRequestSchema)` to create a new message.
  */
 export const FetchRootEpochsRequestSchema: GenMessage<FetchRootEpochsRequest> = /*@__PURE__*/
-  messageDesc(file_dstack_kms_v1_admin, 24);
+  messageDesc(file_dstack_kms_v1_admin, 23);
 
 /**
  * RollBackEpochRequest names either a root epoch, or an application and its epoch. The policy must name the same.
@@ -1103,7 +1054,7 @@ export type RollBackEpochRequest = Message<"dstack.kms.v1.RollBackEpochRequest">
  * Use `create(RollBackEpochRequestSchema)` to create a new message.
  */
 export const RollBackEpochRequestSchema: GenMessage<RollBackEpochRequest> = /*@__PURE__*/
-  messageDesc(file_dstack_kms_v1_admin, 25);
+  messageDesc(file_dstack_kms_v1_admin, 24);
 
 /**
  * RootEpochsResponse lists the roots of a KMS.
@@ -1153,7 +1104,7 @@ export type RootEpochsResponse = Message<"dstack.kms.v1.RootEpochsResponse"> & {
  * Use `create(RootEpochsResponseSchema)` to create a new message.
  */
 export const RootEpochsResponseSchema: GenMessage<RootEpochsResponse> = /*@__PURE__*/
-  messageDesc(file_dstack_kms_v1_admin, 26);
+  messageDesc(file_dstack_kms_v1_admin, 25);
 
 /**
  * EpochFinding is a problem or a note with its code.
@@ -1189,7 +1140,7 @@ export type EpochFinding = Message<"dstack.kms.v1.EpochFinding"> & {
  * Use `create(EpochFindingSchema)` to create a new message.
  */
 export const EpochFindingSchema: GenMessage<EpochFinding> = /*@__PURE__*/
-  messageDesc(file_dstack_kms_v1_admin, 27);
+  messageDesc(file_dstack_kms_v1_admin, 26);
 
 /**
  * RootEpoch is the public part of one root.
@@ -1253,7 +1204,7 @@ export type RootEpoch = Message<"dstack.kms.v1.RootEpoch"> & {
  * Use `create(RootEpochSchema)` to create a new message.
  */
 export const RootEpochSchema: GenMessage<RootEpoch> = /*@__PURE__*/
-  messageDesc(file_dstack_kms_v1_admin, 28);
+  messageDesc(file_dstack_kms_v1_admin, 27);
 
 /**
  * ReadAuditLogRequest names a page. Without `file` it asks for the list of logs.
@@ -1295,7 +1246,7 @@ export type ReadAuditLogRequest = Message<"dstack.kms.v1.ReadAuditLogRequest"> &
  * Use `create(ReadAuditLogRequestSchema)` to create a new message.
  */
 export const ReadAuditLogRequestSchema: GenMessage<ReadAuditLogRequest> = /*@__PURE__*/
-  messageDesc(file_dstack_kms_v1_admin, 29);
+  messageDesc(file_dstack_kms_v1_admin, 28);
 
 /**
  * ReadAuditLogResponse has either the list, in its first three fields, or a page.
@@ -1358,7 +1309,7 @@ export type ReadAuditLogResponse = Message<"dstack.kms.v1.ReadAuditLogResponse">
  * Use `create(ReadAuditLogResponseSchema)` to create a new message.
  */
 export const ReadAuditLogResponseSchema: GenMessage<ReadAuditLogResponse> = /*@__PURE__*/
-  messageDesc(file_dstack_kms_v1_admin, 30);
+  messageDesc(file_dstack_kms_v1_admin, 29);
 
 /**
  * StoredAuditLog is the log of one root epoch.
@@ -1407,7 +1358,7 @@ export type StoredAuditLog = Message<"dstack.kms.v1.StoredAuditLog"> & {
  * Use `create(StoredAuditLogSchema)` to create a new message.
  */
 export const StoredAuditLogSchema: GenMessage<StoredAuditLog> = /*@__PURE__*/
-  messageDesc(file_dstack_kms_v1_admin, 31);
+  messageDesc(file_dstack_kms_v1_admin, 30);
 
 /**
  * AuditAlarm is a log of another KMS that has lost records.
@@ -1449,7 +1400,7 @@ export type AuditAlarm = Message<"dstack.kms.v1.AuditAlarm"> & {
  * Use `create(AuditAlarmSchema)` to create a new message.
  */
 export const AuditAlarmSchema: GenMessage<AuditAlarm> = /*@__PURE__*/
-  messageDesc(file_dstack_kms_v1_admin, 32);
+  messageDesc(file_dstack_kms_v1_admin, 31);
 
 /**
  * ArchivedRecords is a range of one audit log, from the oldest record that the KMS has to the end of a finished file.
@@ -1491,7 +1442,7 @@ export type ArchivedRecords = Message<"dstack.kms.v1.ArchivedRecords"> & {
  * Use `create(ArchivedRecordsSchema)` to create a new message.
  */
 export const ArchivedRecordsSchema: GenMessage<ArchivedRecords> = /*@__PURE__*/
-  messageDesc(file_dstack_kms_v1_admin, 33);
+  messageDesc(file_dstack_kms_v1_admin, 32);
 
 /**
  * Admin is for operators of the KMS, on a listener of its own that asks for a credential.

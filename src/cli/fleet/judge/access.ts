@@ -1,6 +1,4 @@
 // Who besides the operator could decide about keys or administer a replica, and could the operator lose control?
-import { sharedCa } from '../../../kms/config/shared-ca.js';
-import { lacksPolicyPin } from '../../../kms/config/weaknesses.js';
 import { BACKUP, type Finding, finding } from '../finding.js';
 import type { Machine } from '../folder/machines.js';
 import { commandDuring } from '../leak/open-leak.js';
@@ -18,24 +16,9 @@ export function* accessFindings(picture: Picture): Iterable<Finding> {
   yield* unsavedMachineFindings(picture);
 }
 
-/**
- * Reports a policy for which a public CA can speak, unless fleet.toml accepts that weakness. A policy service's single
- * pinned CA gets a note, since a machine can never change the CAs that it pins.
- */
+/** A policy service's single pinned CA gets a note, since a machine can never change the CAs that it pins. */
 function* policyPinFindings({ fleet: { config } }: Picture): Iterable<Finding> {
-  const { authApi, profile } = config;
-  if (lacksPolicyPin(config) && !profile.accepted.includes('unpinned-policy'))
-    yield finding(
-      'POLICY_UNPINNED',
-      '',
-      'the replicas pin no CA of the policy service, so whoever gets a certificate from any public CA can pose as that service. Follow "Pin its CA" in docs/guides/policy-service.md',
-    );
-  if (authApi.type === 'chain' && sharedCa(authApi) !== null && !profile.accepted.includes('shared-chain-ca'))
-    yield finding(
-      'POLICY_UNPINNED',
-      '',
-      'one CA can vouch for a quorum of the chain\'s endpoints, so whoever gets its certificates can pose as the chain. Follow "Pin their CAs" in docs/guides/on-chain-policy.md',
-    );
+  const { authApi } = config;
   if (authApi.type === 'webhook' && authApi.ca?.length === 1)
     yield finding(
       'NOTE',

@@ -121,11 +121,8 @@ function notCheckedFindings(
 }
 
 /** Names the settings that all replicas must share, and in which this replica differs from fleet.toml. */
-export function settingsDifferingFromFile(fleet: FleetFile, { port, isAdopted }: Administered): readonly string[] {
-  const wanted = new Map(sharedSettings(fleet.config));
-  // fleet.toml cannot set core.profile: the commands choose it for the machines whose files they write. An adopted
-  // machine was made by hand, and may have any profile.
-  if (isAdopted) wanted.delete('core.profile');
+export function settingsDifferingFromFile(fleet: FleetFile, { port }: Administered): readonly string[] {
+  const wanted = sharedSettings(fleet.config);
   const differing = port.status.sharedSettings.filter(
     ({ name, value }) => wanted.has(name) && wanted.get(name) !== value.replaceAll('\r\n', '\n'),
   );

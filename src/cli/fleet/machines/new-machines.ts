@@ -19,7 +19,7 @@ import { demandNewEnoughImage, settingsTooNewFor05 } from '../older/release-0.5.
 import { isReplacingRoot } from '../leak/open-leak.js';
 import { allowKmsStep, changePolicy, instructions, policiesOf } from '../policy/policy-steps.js';
 import { observe, type Picture } from '../state/picture.js';
-import { demandGcpGateDecided, demandGcpRegisters, demandPlatformAllowed, firstKmsPlatforms } from './platforms.js';
+import { demandGcpGateDecided, demandPlatformAllowed, firstKmsPlatforms } from './platforms.js';
 import { policyOptions } from '../../shared/fleet-file/policy-places.js';
 import type { NotServing } from '../state/replicas.js';
 import { pollUntil, refused, type Run } from '../run.js';
@@ -74,7 +74,6 @@ async function describeNewMachine(run: Run, entry: ReplicaEntry, batch: Batch): 
   const { fleet, say } = run;
   demandFreeAddresses(fleet, entry);
   demandGcpGateDecided(fleet);
-  demandGcpRegisters(fleet);
   await demandNewEnoughImage(run, entry);
   say(`Writing the deployment files of ${entry.name}, and computing its measurement.`);
   const machine = await describeWithToken(run, entry, batch);
@@ -126,7 +125,7 @@ function peersOf(fleet: FleetFile, entry: ReplicaEntry, { outdated }: Batch): st
 /** The warnings to give before the operator deploys this machine. */
 function* warningsAbout(fleet: FleetFile, { name, shape }: ReplicaEntry, machine: Machine): Iterable<string> {
   yield* unpinnedProviderWarning(fleet, machine);
-  if (fleet.config.gcpTdxKeyRelease && !fleet.config.profile.accepted.includes('gcp-vtpm'))
+  if (fleet.config.gcpTdxKeyRelease && fleet.config.gcpProjects === null)
     yield `${name} will give keys to machines on GCP, so Google, and perhaps its customers, can get the keys of applications. Before you deploy it, ${HOW_TO_CLOSE}.`;
   if (shape.key_provider === 'sev-snp' && shape.cpu_type !== VMM_CPU_TYPE)
     yield `upstream's VMM gives every guest the CPU model ${VMM_CPU_TYPE}, but the measurement of ${name} was computed for ${shape.cpu_type}. If your host runs that VMM, ${name} may get no keys: remove machine.cpu_type, and follow "A machine that never had keys" in docs/reference/fleet-file.md.`;

@@ -3,7 +3,6 @@
 import { allowedPlatforms } from '../../../attestation/platform-rules.js';
 import type { Platform } from '../../../attestation/tee-variant.js';
 import { valueAt } from '../../../lib/config/merge.js';
-import { missingGcpRegisters } from '../../kms/check/gcp-registers.js';
 import { namesPlatforms } from '../../shared/project/platforms.js';
 import { partOf } from '../../policy/changes.js';
 import type { PolicyDocument } from '../../policy/document.js';
@@ -31,16 +30,6 @@ export function demandGcpGateDecided(fleet: FleetFile): void {
       `${earlier.name} may serve applications on GCP, and new machines would give them no keys.`,
       `If you have no applications on GCP, add gcp_tdx_key_release = false under [settings.core] in ${fleet.path}. Otherwise see "Applications on GCP" in docs/reference/fleet-file.md.`,
     );
-}
-
-/**
- * Refuses settings that open the gate for GCP and demand known register values there, but list none. A new machine
- * would then refuse every guest on GCP, and its settings could never be corrected.
- * @throws CommandError REFUSED
- */
-export function demandGcpRegisters({ config }: FleetFile): void {
-  const missing = missingGcpRegisters(config);
-  if (missing !== null) throw refused(`settings.${missing}`);
 }
 
 /**

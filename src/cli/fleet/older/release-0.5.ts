@@ -4,7 +4,7 @@ import { valueAt } from '../../../lib/config/merge.js';
 import type { FleetFile, ReplicaEntry } from '../../shared/fleet-file/fleet-file.js';
 import { type Machine, readMachines } from '../folder/machines.js';
 import { recordsOf } from '../../shared/fleet-folder/records.js';
-import { GCP_GATE, GCP_WEAKNESSES, hasGcpGate } from '../judge/platforms.js';
+import { GCP_GATE, hasGcpGate } from '../judge/platforms.js';
 import { look } from '../state/look.js';
 import { answersOnAdminPort } from '../state/replicas.js';
 import { refused, type Run } from '../run.js';
@@ -13,13 +13,11 @@ import { refused, type Run } from '../run.js';
 export const isOfVersion1 = ({ inputs }: Machine): boolean => inputs['version'] === undefined;
 
 /** The lines of fleet.toml with which a KMS of dstack-node 0.5 does not start. */
-export function settingsTooNewFor05({ version, settings, config }: FleetFile): string[] {
+export function settingsTooNewFor05({ version, settings }: FleetFile): string[] {
   const keys = [GCP_GATE, 'core.gcp_projects', 'core.auth_api.webhook.ca'];
-  const weaknesses = [...GCP_WEAKNESSES, 'unpinned-policy'];
   return [
     ...(version === 1 ? [] : [`version = ${version}`]),
     ...keys.filter((key) => valueAt(settings, key) !== undefined),
-    ...weaknesses.filter((id) => config.profile.accepted.includes(id)).map((id) => `"${id}" in core.accept`),
   ];
 }
 

@@ -7,6 +7,8 @@ import { isUndecided } from '../../../attestation/verdict/summary.js';
 import type { EvidenceVerdict } from '../../../attestation/verdict/verdict.js';
 import { decodeAttestation } from '../../../attestation/wire/decode.js';
 import type { KmsConfig } from '../../../kms/config/kms-config.js';
+import { trustsSimulatedHardware } from '../../../kms/config/simulated-hardware.js';
+import { chosen } from '../../../daemon/config/weak-choices.js';
 import { OWN_VIEW } from '../../../kms/self/own-evidence.js';
 import { MAX_ROOT_BYTES } from '../../../lib/encoding/file-sizes.js';
 import { hex, readHex } from '../../../lib/encoding/hex.js';
@@ -66,13 +68,13 @@ async function judgeRootEvidence(
   root: AttestedRoot,
   mrAggregated: readonly string[],
 ): Promise<EvidenceVerdict> {
-  const { image, profile } = fleet.config;
+  const { image, nitroTpmKeyRelease } = fleet.config;
   // The expected compose hash and OS image may be taken from the unverified evidence, since the demanded measurement
   // covers both. They cannot come from a record, since an adopted machine's record lacks them.
   const { composeHash, osImageHash } = unverifiedAppInfo(decodeAttestation(readHex(root.attestation)), OWN_VIEW);
   const { files, isForDevelopment } = await imageFiles(fleet, hex(osImageHash));
   const known = { knownMeasurements: image.knownMeasurements, gcpPcr0: image.gcpFirmware };
-  const waivers = Object.entries(WAIVED_BY).flatMap(([id, waiver]) => (profile.accepted.includes(id) ? [waiver] : []));
+  const waivers = chosen({ simulated: trustsSimulatedHardware(fleet.config), 'nitro-tpm': nitroTpmKeyRelease });
   const answer = JSON.stringify(root, ['ca_pubkey', 'k256_pubkey', 'attestation']);
   const { verdict } = await judgeAnswer(Buffer.from(answer), {
     ...(await trustOptionsOf(fleet.config)),
@@ -100,14 +102,6 @@ async function trustOptionsOf({ attestation, appraisal }: KmsConfig): Promise<An
     tcb: appraisal,
   };
 }
-
-/** If fleet.toml accepts the weakness on the left, the verdict on a root accepts the finding on the right. */
-const WAIVED_BY: Readonly<Record<string, string>> = {
-  'simulated-evidence': 'simulated',
-  'snp-no-minimum': 'unchecked-firmware',
-  'snp-revocation-optional': 'unchecked-revocation',
-  'nitro-tpm': 'nitro-tpm',
-};
 
 /**
  * Finds the OS image with this hash among the folders that fleet.toml names, and otherwise returns only its hash.

@@ -3,7 +3,6 @@ import { SNP_PRODUCTS, type SnpProduct } from '../../../attestation/sev-snp/prod
 import { HttpClient } from '../../../http/client/client.js';
 import { addressOf, UnwantedStatus } from '../../../http/client/failures.js';
 import type { KmsConfig } from '../../../kms/config/kms-config.js';
-import { requiresSnpRevocationList } from '../../../kms/config/weaknesses.js';
 import { WITHOUT_AMD_LIST } from '../../../kms/readiness/checks.js';
 import { messageChain } from '../../../lib/errors/base.js';
 import { CollateralError } from '../../../lib/errors/collateral-error.js';
@@ -27,13 +26,11 @@ interface Lookup {
 const clock = (): number => Date.now() / 1000;
 
 /** Fetches and verifies AMD's revocation lists. Returns no trial if the KMS serves no SEV-SNP machines. */
-export function tryAmdLists({ sevSnpKeyRelease, attestation, profile }: KmsConfig): readonly Promise<Trial>[] {
+export function tryAmdLists({ sevSnpKeyRelease, attestation }: KmsConfig): readonly Promise<Trial>[] {
   if (!sevSnpKeyRelease) return [];
   const { collateralFile, amdKdsUrl } = attestation;
   const tried = collateralFile ?? `GET ${addressOf(amdKdsUrl).replace(/\/+$/, '')}/<product>/crl`;
-  return [
-    trial('collateral', tried, async () => judge(await lookUpAll(attestation), requiresSnpRevocationList(profile))),
-  ];
+  return [trial('collateral', tried, async () => judge(await lookUpAll(attestation), true))];
 }
 
 function judge(lookups: readonly Lookup[], isRequired: boolean): Outcome {

@@ -5,7 +5,7 @@ import { sourceOf, type ConfigDocument } from '../../../lib/config/config-files.
 import { type KmsConfig, parseKmsConfig, readKmsConfig } from '../../../kms/config/kms-config.js';
 import { kmsConfigErrors } from '../../../app/config-errors.js';
 import { unwritableFolders } from '../../../kms/config/unwritable-folders.js';
-import { weaknessLine } from '../../../daemon/config/weakness.js';
+import { weakChoicesLines } from '../../../daemon/config/weak-choices.js';
 import { CommandError } from '../../../lib/errors/command-error.js';
 import { ConfigError } from '../../../lib/errors/config-error.js';
 import type { CommandResult } from '../../command-result.js';
@@ -58,13 +58,8 @@ export async function checkKms(given: string | null, environment: Environment): 
   const { config, document } = read(file, environment);
   const actual = await withActualAudit(config);
   const keys = await tryKeyDirectory(config, file);
-  // An unusable key directory has a row of its own, and is no weakness of the audit log in it.
-  const { weaknesses, ...rehearsal } = await rehearseKms(keys.status === 'failed' ? config : actual);
-  // The weaknesses that an error lists below its first line follow the table.
-  const problems = [
-    ...kmsConfigErrors(config, document),
-    ...rehearsal.problems.map((text) => text.replace(/\n {2}weakness .*/g, '')),
-  ];
+  const { weakChoices, ...rehearsal } = await rehearseKms(keys.status === 'failed' ? config : actual);
+  const problems = [...kmsConfigErrors(config, document), ...rehearsal.problems];
   try {
     requireSecp256k1Binding();
   } catch (error) {
@@ -110,11 +105,11 @@ export async function checkKms(given: string | null, environment: Environment): 
   return {
     text: [
       ...table(trials.map(({ status, subject, tried, says }) => [status, subject, tried, says])),
-      ...(weaknesses.length > 0 ? ['', ...weaknesses.map(weaknessLine)] : []),
+      ...weakChoicesLines(weakChoices).flatMap((line) => ['', line]),
       '',
       closingLine(trials, open),
     ],
-    json: { ok: isFine, checks, not_checked: open, weaknesses },
+    json: { ok: isFine, checks, not_checked: open, weak_choices: weakChoices },
     status: isFine ? 0 : 1,
   };
 }

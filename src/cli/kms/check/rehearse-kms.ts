@@ -3,13 +3,12 @@ import { assertDevelopmentApart } from '../../../app/kms/services.js';
 import { trustRoots } from '../../../verifier/config/trust.js';
 import { readAdminTls } from '../../../kms/config/admin-tls.js';
 import type { KmsConfig } from '../../../kms/config/kms-config.js';
-import { assertKmsProfile, kmsWeaknesses } from '../../../kms/config/weaknesses.js';
+import { kmsWeakChoices } from '../../../kms/config/weak-choices.js';
 import { checkHolders } from '../../../kms/backup/holders.js';
 import { checkDomain } from '../../../kms/roots/domain.js';
 import { SILENT } from '../../../lib/log/log.js';
 import { CollateralFile } from '../../../verifier/collateral/collateral-file.js';
 import { htpasswdCheck } from '../../../kms/handlers/htpasswd.js';
-import { missingGcpRegisters } from './gcp-registers.js';
 import { hostsOverlap, Rehearsal } from '../../rehearsal.js';
 import { checkSourceToken } from '../../../kms/roots/join-request.js';
 import { joinCredentials } from '../../../kms/roots/join-credentials.js';
@@ -54,9 +53,6 @@ export async function rehearseKms(config: KmsConfig): Promise<Rehearsal> {
     rehearsal.problems.push(`rpc.health_port needs a port of its own: ${rpc.healthPort} is that of another listener`);
   const { joinTokenFile } = config;
   await rehearsal.step('core.join_token_file', () => checkSourceToken(joinCredentials({ joinTokenFile }).token));
-  const missing = missingGcpRegisters(config);
-  if (missing !== null) rehearsal.notes.push(missing);
-  rehearsal.weaknesses.push(...kmsWeaknesses(config));
-  await rehearsal.step(null, () => assertKmsProfile(config));
+  rehearsal.weakChoices.push(...kmsWeakChoices(config));
   return rehearsal;
 }

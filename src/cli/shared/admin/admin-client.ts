@@ -114,7 +114,7 @@ export function createAdminCall({
     if (answer.status === 401)
       throw new CommandError(
         'REFUSED',
-        `${shown} wants the token of administrators: ${token === null ? 'set DSTACK_KMS_ADMIN_TOKEN' : 'DSTACK_KMS_ADMIN_TOKEN has another, or one too short for the profile of that KMS'}`,
+        `${shown} wants the token of administrators: ${token === null ? 'set DSTACK_KMS_ADMIN_TOKEN' : 'DSTACK_KMS_ADMIN_TOKEN has another, or one that is too short'}`,
       );
     if (answer.status === 200) {
       // An empty result is sent as `null`.

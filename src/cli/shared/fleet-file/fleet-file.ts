@@ -2,7 +2,6 @@
 // means made by hand, or described, which means that the commands write its files from fleet.toml.
 import { kmsConfigErrors } from '../../../app/config-errors.js';
 import { type KmsConfig, parseKmsConfig } from '../../../kms/config/kms-config.js';
-import { KMS_WEAKNESSES, kmsWeaknesses } from '../../../kms/config/weaknesses.js';
 import { isDatabaseUrl } from '../../../policy-service/database/database-url.js';
 import { DEVELOPMENT_ROOT_FILES } from '../../../lib/config/development-root-files.js';
 import { parseConfig, readConfiguredFile } from '../../../lib/config/load-file.js';
@@ -259,7 +258,7 @@ function withDefaultCpuType(shape: Shape): Shape {
  * measured and cannot be corrected later.
  */
 function* guestFaults({ config, settings }: FleetFile): Iterable<string> {
-  const { authApi, attestation, profile } = config;
+  const { authApi, attestation } = config;
   if (authApi.type === 'webhook' && valueAt(settings, 'core.auth_api.webhook.url') === undefined)
     return yield 'settings.core.auth_api.webhook.url: is missing; give the address of `dstack policy serve`';
   if (authApi.type === 'file')
@@ -269,10 +268,4 @@ function* guestFaults({ config, settings }: FleetFile): Iterable<string> {
   for (const key of attestation.insecureAllowExternalTrustAnchors ? [] : TRUST_FILES)
     if (valueAt(settings, key))
       yield `settings.${key}: a guest does not get a copy of the file that this setting names, so its KMS could not read that file; remove the setting`;
-  for (const id of profile.accepted)
-    if (!Object.hasOwn(KMS_WEAKNESSES, id)) yield `settings.core.accept: ${id} is not in docs/reference/weaknesses.md`;
-  // A profile refuses only the weaknesses of its own edition and of earlier ones.
-  const stopsStart = (id: string): boolean => (KMS_WEAKNESSES[id]?.edition ?? 1) <= (profile.edition ?? 1);
-  for (const { id, says, remedy, accepted } of kmsWeaknesses(config, { execArgv: [], env: {} }))
-    if (!accepted && stopsStart(id)) yield `settings.core.accept: lacks "${id}" (${says}); add it, or ${remedy}`;
 }

@@ -32,7 +32,6 @@ export const OWN_KEYS = [
   'core.keyring_dir',
   'core.onboard',
   'core.persist',
-  'core.profile',
   'core.read_only',
 ];
 
@@ -74,20 +73,9 @@ export function machineSettings(shared: Settings, place: Place, version: FleetVe
     const given = valueAt(shared, key) ?? [];
     return Array.isArray(given) ? [...new Set([...given, ...more])] : given;
   };
-  // The strict profile refuses to start with a weakness that is not accepted. These follow from how the machine is made.
-  const acceptedWeaknesses = Object.entries({
-    'no-session-binding': valueAt(shared, 'core.require_session_binding') !== true,
-    'open-onboard': true,
-    'unpinned-root': expectedRoot === null,
-    'unwatched-audit-log': peers.length === 0,
-    'unreserved-names': otherHosts.length === 0,
-    'simulated-evidence': simulator !== null,
-  }).flatMap(([id, applies]) => (applies ? [id] : []));
   const fixed = {
     rpc: { alt_names: sharedListPlus('rpc.alt_names', ownHosts) },
     core: {
-      profile: version === 1 ? 'strict-2' : 'strict-3',
-      accept: sharedListPlus('core.accept', acceptedWeaknesses),
       handover: 'window',
       reserved_names: sharedListPlus('core.reserved_names', otherHosts),
       ...(expectedRoot === null ? {} : { expected_root: expectedRoot }),

@@ -3,7 +3,6 @@ import { DRIVER_VERSION, VBIOS_VERSION } from '../../../attestation/gpu/versions
 import { hasProjectsWithoutGcp, type PlatformRules } from '../../../attestation/platform-rules.js';
 import { readSnpTcbRequirements } from '../../../attestation/sev-snp/tcb-requirements.js';
 import { identityNames, tokenAudiences } from '../../../daemon/config/identity-config.js';
-import type { Profile } from '../../../daemon/config/weakness.js';
 import { hexValue } from '../../../lib/config/values.js';
 import { sha256 } from '../../../lib/crypto/sha256.js';
 import { hex as bytesToHex } from '../../../lib/encoding/hex.js';
@@ -201,10 +200,6 @@ export const STRICT_POLICY_FORMAT: Format<PolicyParts> = {
   ...POLICY_FORMAT,
   understand: (json, conflicts = []) => understand(json, conflicts, true),
 };
-
-export function policyFormat({ edition }: Profile): Format<PolicyParts> {
-  return edition === undefined ? POLICY_FORMAT : STRICT_POLICY_FORMAT;
-}
 
 type Conflicts = NonNullable<Parameters<Format<PolicyParts>['understand']>[1]>;
 

@@ -22,7 +22,6 @@ import { type AttestedRoot, verifyRoot } from '../../../../src/cli/fleet/state/v
 import { measureImage } from '../../../../src/cli/image/measure.js';
 import { readSettings } from '../../../../src/cli/shared/project/settings.js';
 import { parseKmsConfig } from '../../../../src/kms/config/kms-config.js';
-import { assertKmsProfile } from '../../../../src/kms/config/weaknesses.js';
 import { filled } from '../../../support/deploy/filled-template.js';
 import { POLICY_PINS } from '../../../support/deploy/policy-pins.js';
 import { startPractice } from '../../../support/fleet/practice.js';
@@ -47,9 +46,7 @@ it('describes a strict KMS that waits in Onboard mode, and measures it as `dstac
   const machine = await describeMachine(fleet, a, LATER);
   expect(readMachines(fleet)).toEqual([machine]);
   const config = parseKmsConfig(parseToml(parseYaml(read('docker-compose.yaml')).configs['kms.toml'].content), '');
-  assertKmsProfile(config);
   expect(config).toMatchObject({
-    profile: { edition: 3, accepted: ['no-session-binding', 'open-onboard'] },
     expectedRoots: [LATER.expectedRoot],
     join: [],
     handover: 'window',

@@ -4,12 +4,9 @@ import { parse as parseToml } from 'smol-toml';
 import { expect, it, onTestFinished } from 'vitest';
 import { parse as parseYaml } from 'yaml';
 import { readFleetFile } from '../../../../src/cli/shared/fleet-file/fleet-file.js';
-import { accessFindings } from '../../../../src/cli/fleet/judge/access.js';
 import { describeAndList } from '../../../../src/cli/fleet/machines/new-machines.js';
-import type { Picture } from '../../../../src/cli/fleet/state/picture.js';
 import { allowKms } from '../../../../src/cli/policy/kms-and-roots.js';
 import { parseKmsConfig } from '../../../../src/kms/config/kms-config.js';
-import { assertKmsProfile } from '../../../../src/kms/config/weaknesses.js';
 import { authority, pem } from '../../../support/chain/authorities.js';
 import { APP, Operator } from '../../../support/fleet/operator.js';
 import { startPractice } from '../../../support/fleet/practice.js';
@@ -26,7 +23,6 @@ function folderWith(text: string) {
     await describeAndList({ fleet, without: [], say: (line) => said.push(line) }, fleet.replicas.slice(0, 1));
     const toml: string = parseYaml(read('machines/kms-a/docker-compose.yaml')).configs['kms.toml'].content;
     const config = parseKmsConfig(parseToml(toml), '');
-    assertKmsProfile(config);
     const inPolicy: unknown = JSON.parse(read('policy.json')).kms.platforms;
     const inExpect: unknown = JSON.parse(read('machines/kms-a/expect.json')).platforms;
     return { said: said.join('\n'), toml, config, inPolicy, inExpect };
@@ -36,7 +32,7 @@ function folderWith(text: string) {
 
 it('closes the gate of a new fleet, and names its platform', async () => {
   expect(await folderWith(PRODUCTION_FLEET).describe()).toMatchObject({
-    config: { gcpTdxKeyRelease: false, profile: { edition: 3 } },
+    config: { gcpTdxKeyRelease: false },
     inPolicy: ['tdx'],
     inExpect: ['tdx'],
   });
@@ -53,21 +49,6 @@ it("gives a machine the CAs of its chain's endpoints", async () => {
   });
 });
 
-it('starts a fleet whose endpoints pin no CA as before, and reports that', async () => {
-  const chain = `{ rpc_urls = ["https://a.example", "https://b.example"], kms_contract = "${'ab'.repeat(20)}", chain_id = 1 }`;
-  const text = PRODUCTION_FLEET.replace(/^auth_api.*\n.*/m, `auth_api = { type = "chain", chain = ${chain} }`);
-  const { config } = await folderWith(text).describe();
-  const codesUnder = (accepted: string[]): string[] => {
-    const fleet = { config: { ...config, profile: { ...config.profile, accepted } } };
-    return [...accessFindings({ fleet, firstSafeEpoch: 0 } as unknown as Picture)].map(({ code }) => code);
-  };
-  expect([config.profile.edition, codesUnder([]), codesUnder(['shared-chain-ca'])]).toEqual([
-    3,
-    ['POLICY_UNPINNED'],
-    [],
-  ]);
-});
-
 it('writes nothing that dstack-node 0.5 refuses for version 1, and says what stays open', async () => {
   expect(await folderWith(PRODUCTION_FLEET.replace('version = 2', 'version = 1')).describe()).toMatchObject({
     toml: expect.not.stringMatching(/gcp|strict-3/),
@@ -81,13 +62,9 @@ it('opens the gate for named projects as the manual says, and for no others by a
   const [settings] = blocksOf('docs/reference/fleet-file.md', 'Applications on GCP');
   const text = PRODUCTION_FLEET.replace('[settings.core]', String(settings?.text));
   const { at, describe } = folderWith(text);
-  writeFileSync(at('images.json'), '{}');
-  await expect(describe()).rejects.toThrow('no registers for GCP were found');
   const registers = { pcr2: '11'.repeat(32), rtmr1: '22'.repeat(48), rtmr2: '33'.repeat(48) };
   writeFileSync(at('images.json'), JSON.stringify({ ['44'.repeat(32)]: [registers] }));
   expect((await describe()).config).toMatchObject({ gcpTdxKeyRelease: true, gcpProjects: ['123456789012'] });
-  writeFileSync(at('fleet.toml'), text.replace(/gcp_projects.*/, ''));
-  await expect(describe()).rejects.toThrow('lacks "any-gcp-project"');
 });
 
 it('leaves a further platform for KMSs to the operator', async () => {

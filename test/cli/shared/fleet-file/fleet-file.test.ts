@@ -44,7 +44,7 @@ it.each([
   ],
   [SITE, 'audit = 5', 'line 14: settings.core.audit: must be a table'],
   [SITE, 'identity.isuer = "x"', 'line 14: settings.core.identity.isuer: is no key'],
-  [SITE, 'accept = ["all"]', 'line 14: settings.core.accept: all is not in'],
+  [SITE, 'accept = ["all"]', 'core.accept'],
   [SITE, 'attestation.insecure_allow_external_trust_anchors = true', 'lacks "simulated-evidence"'],
   [SITE, 'attestation.collateral_file = "c.json"', 'line 14: settings.core.attestation.collateral_file: a guest'],
   [

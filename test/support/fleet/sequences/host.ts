@@ -107,7 +107,7 @@ export class Host {
       evidence: { seed_file: 'seed' },
       audit: { peers: [] },
     };
-    const settings = model.settings.replaceAll(/^(profile|accept|expected_root) = .*$/gm, '');
+    const settings = model.settings.replaceAll(/^expected_root = .*$/gm, '');
     this.machines.set(name, { ...model, name, settings, shift: 0, isLost: false, foreign: { core } });
     await this.boot(name);
     return name;

@@ -5,7 +5,6 @@ import { CHECKOUT } from '../laptop.js';
 import type { Machine } from '../machine.js';
 import { VENDOR_FOLDER, VENDOR_SETTINGS } from '../vendors.js';
 import { type EnclaveImage, extended, measurementsOf } from './laptop/eif.js';
-import { accepting } from './trust.js';
 
 export interface NewEnclave {
   readonly name: string;
@@ -116,8 +115,6 @@ export class Enclaves {
     const zeros = '00'.repeat(48);
     const measured = isDebug ? [zeros, zeros, zeros] : Object.values(measurementsOf(image));
     const pcrs = [...measured, zeros, extended(Buffer.from(PARENT_INSTANCE_ID))];
-    const read = `docker run --rm --network none --user 0 --entrypoint cat ${quoted(image.tag)} /etc/dstack/dstack.toml`;
-    const accept = accepting((await this.#laptop.attempt(read)).stdout, 'default.core');
     const mounts = {
       '/dev/nsm': `/run/${id}/devices/nsm`,
       '/etc/dstack/dstack.json': `/run/${id}/dstack.json:ro`,
@@ -133,7 +130,7 @@ export class Enclaves {
     const programs = `${CHECKOUT}/test/support/machine`;
     await this.#laptop.run(
       `mkdir -p /run/${id}/devices && cd /run/${id}
-      echo ${quoted(JSON.stringify({ default: { core: { ...VENDOR_SETTINGS, accept } } }))} >dstack.json
+      echo ${quoted(JSON.stringify({ default: { core: { ...VENDOR_SETTINGS } } }))} >dstack.json
       exec 3<>/dev/fuse
       mount --internal-only -t fuse -o fd=3,rootmode=40000,user_id=0,group_id=0 nsm devices
       setsid node --import ${programs}/guest/resolve.ts ${programs}/cloud/laptop/nsm.ts ${pcrs.join(' ')} &>nsm.log </dev/null &

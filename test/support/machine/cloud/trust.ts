@@ -38,11 +38,6 @@ export const settingOf = (toml: string, key: string): unknown =>
     key,
   );
 
-/** A later file replaces a list whole, so this repeats the measured one. */
-export function accepting(toml: string, table: string): readonly unknown[] {
-  return [settingOf(toml, `${table}.accept`) ?? [], 'simulated-evidence'].flat();
-}
-
 /** Files of a guest that add the simulated vendors and the public CAs to its KMS. The image stays as it was published. */
 export function kmsTrustFiles(composeFile: string): Readonly<Record<string, string>> {
   const kms = kmsIn(composeFile);
@@ -52,7 +47,7 @@ export function kmsTrustFiles(composeFile: string): Readonly<Record<string, stri
     environment: { NODE_EXTRA_CA_CERTS: TRUSTED_CAS },
   };
   return {
-    [KMS_LAYER]: JSON.stringify({ core: { accept: accepting(kms.toml, 'core'), attestation: VENDOR_SETTINGS } }),
+    [KMS_LAYER]: JSON.stringify({ core: { attestation: VENDOR_SETTINGS } }),
     '/opt/test/compose.json': JSON.stringify({ services: { [kms.service]: service } }),
   };
 }
