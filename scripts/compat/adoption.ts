@@ -1,8 +1,7 @@
 import assert from 'node:assert/strict';
 import { readFileSync, writeFileSync } from 'node:fs';
 import { resolve } from 'node:path';
-import { readJson } from './checkout.ts';
-import type { Releases } from './released-commands.ts';
+import { readJson, type Releases } from './checkout.ts';
 import { getKey, withDev, withKms } from './services.ts';
 
 /** Today's `dstack fleet` adopts a running KMS of the release, with its rotated root, and replaces it by two machines. */

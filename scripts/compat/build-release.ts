@@ -14,9 +14,7 @@ export function buildRelease(commit: string): Checkout {
     const input = execFileSync('git', ['archive', commit], { cwd: REPOSITORY, maxBuffer: 2 ** 30 });
     execFileSync('tar', ['-x'], { cwd, input });
     execFileSync('npm', ['ci', '--ignore-scripts', '--include=dev', '--no-audit', '--loglevel=error'], { cwd });
-    // Up to dstack-node 0.5, the build had no file of its own.
-    const project = existsSync(join(cwd, 'tsconfig.build.json')) ? 'tsconfig.build.json' : 'tsconfig.json';
-    execFileSync(process.execPath, ['node_modules/typescript/bin/tsc', '-p', project, '--noCheck'], { cwd });
+    execFileSync(process.execPath, ['node_modules/typescript/bin/tsc', '-p', 'tsconfig.build.json', '--noCheck'], { cwd });
     writeFileSync(stamp, '');
   }
   return new Checkout(cwd);

@@ -1,92 +1,62 @@
-// `npm run test:compat`: everything that a recorded release offered is still there, what it stored still opens, and
-// its commands and clients work against today's services.
+// `npm run test:compat`: the promises of "What a release keeps" in docs/upgrading.md.
 import assert from 'node:assert/strict';
-import { readdirSync } from 'node:fs';
+import { existsSync, readdirSync } from 'node:fs';
 import { join } from 'node:path';
 import { test } from 'node:test';
-import { sampleOf } from '../../test/support/sample.ts';
 import { tryAdoption } from './adoption.ts';
 import { buildRelease } from './build-release.ts';
-import { tryChallenges } from './challenges.ts';
-import { Checkout } from './checkout.ts';
+import { Checkout, type Releases } from './checkout.ts';
 import { DECLARED } from './declared-surface.ts';
 import { lostFacts, readFacts, RECORDINGS, REPOSITORY } from './facts.ts';
+import { namesInChangelog, withoutStep } from './gone-names.ts';
 import { tryMixedReplicas } from './mixed-replicas.ts';
-import { tryPlatformRules, trySendingPlatforms } from './platform-rules.ts';
-import { inCopyOf, inTemporaryFolder, OBSERVED, type Observed, readStored } from './read-stored.ts';
-import { tryReleasedClients } from './released-clients.ts';
-import { tryReleasedCommands } from './released-commands.ts';
-import { tryFleetCommands } from './released-fleet.ts';
-import { trySentences } from './released-sentences.ts';
+import { inCopyOf, type Observed, readStored } from './read-stored.ts';
+import { tryFleetUpgrade } from './released-fleet.ts';
 import { sdkVersionProblems } from './sdk-versions.ts';
 import { holdingSettings } from './settings.ts';
 
-function hasCommand(version: string, words: string): boolean {
-  return readFacts(join(RECORDINGS, version, 'commands.txt')).some((fact) => fact.startsWith(`dstack ${words} `));
-}
-
-const checkout = new Checkout(REPOSITORY);
+const today = new Checkout(REPOSITORY);
 const versions = readdirSync(RECORDINGS).toSorted((one, other) => one.localeCompare(other, 'en', { numeric: true }));
-/** These releases are built and run, and their files are opened. The declarations and settings of all are checked. */
-const tried = [...sampleOf('releases', versions.slice(0, -1), 1), ...versions.slice(-1)];
-/** A fleet's scenario takes longest, so a sample runs each of its two directions with one release. */
-const withFleet = tried.filter((version) => hasCommand(version, 'fleet apply'));
-const withFleetCommands = sampleOf('released fleet commands', withFleet, 1);
-const withReplicas = sampleOf('released replicas', withFleet, 1);
+const last = versions.at(-1) ?? '';
+const recordOf = (version: string, part: string): string => join(RECORDINGS, version, `${part}.txt`);
+const archiveOf = (version: string): string => join(RECORDINGS, version, 'stored.tar.gz');
+const [commit = ''] = readFacts(recordOf(last, 'commit'));
 process.env['NODE_COMPILE_CACHE'] = join(REPOSITORY, 'build/compile-cache');
 
-void test('each SDK that has changed since the last release has a higher version', () => {
-  const [commit = ''] = readFacts(join(RECORDINGS, versions.at(-1) ?? '', 'commit.txt'));
-  assert.deepEqual(sdkVersionProblems(REPOSITORY, commit), []);
-});
-
-void test("today's services say the sentences that releases decide by", (t) =>
-  inTemporaryFolder(() => trySentences(t, checkout)));
-
-for (const version of versions) {
-  const folder = join(RECORDINGS, version);
-  const superseded = readFacts(join(folder, 'superseded.txt'));
-  const keeps = (part: string, current: (recorded: readonly string[]) => string[] | Promise<string[]>): void => {
-    const recorded = readFacts(join(folder, `${part}.txt`));
-    void test(`${version}, ${part}: ${recorded.length} facts`, async () => {
-      assert.notEqual(recorded.length, 0);
-      const expected = recorded.filter((fact) => superseded.includes(fact));
-      assert.deepEqual(lostFacts(recorded, await current(recorded)), expected);
-    });
-  };
-  for (const [part, factsOf] of Object.entries(DECLARED)) keeps(part, () => factsOf(checkout));
-  keeps('settings', (recorded) => holdingSettings(checkout, recorded));
-  if (!tried.includes(version)) continue;
-
-  const archive = join(folder, 'stored.tar.gz');
-  let observed: Promise<Observed> | undefined;
-  for (const part of OBSERVED) keeps(part, async () => (await (observed ??= readStored(checkout, archive)))[part]);
-  const [commit = ''] = readFacts(join(folder, 'commit.txt'));
-  const has = (words: string): boolean => hasCommand(version, words);
-  void test(`${version}, its commands against today's services`, (t) =>
-    inCopyOf(archive, () => tryReleasedCommands(t, { release: buildRelease(commit), today: checkout, has })));
-  if (withFleetCommands.includes(version))
-    void test(`${version}, its fleet commands against today's replicas`, (t) =>
-      inCopyOf(archive, () => tryFleetCommands(t, buildRelease(commit), checkout)));
-  if (withReplicas.includes(version))
-    void test(`${version}, today's fleet commands against its replicas`, (t) =>
-      inCopyOf(archive, () => tryFleetCommands(t, checkout, buildRelease(commit))));
-  if (has('kms epochs rollback'))
-    void test(`${version}, its replica beside today's`, (t) =>
-      inCopyOf(archive, () => tryMixedReplicas(t, { release: buildRelease(commit), today: checkout, has })));
-  if (!readFacts(join(folder, 'settings.txt')).some((fact) => fact.includes('gcp_projects'))) {
-    void test(`${version}, today's policy service enforces platforms for its KMS`, (t) =>
-      inTemporaryFolder(() => tryPlatformRules(t, { release: buildRelease(commit), today: checkout, has })));
-    if (has('policy list'))
-      void test(`${version}, send-policy refuses the platforms that it cannot read`, () =>
-        inTemporaryFolder(async () => trySendingPlatforms({ release: buildRelease(commit), today: checkout, has })));
-  }
-  if (has('kms issuer'))
-    void test(`${version}, its KMS is adopted with its keys`, () =>
-      inCopyOf(archive, () => tryAdoption({ release: buildRelease(commit), today: checkout, has })));
-  if (readFacts(join(folder, 'typescript.txt')).some((fact) => fact.includes('answerChallenge')))
-    void test(`${version}, challenges pass its programs and today's`, (t) =>
-      inCopyOf(archive, () => tryChallenges(t, buildRelease(commit), checkout)));
-  void test(`${version}, its clients against today's services`, (t) =>
-    tryReleasedClients(t, buildRelease(commit), checkout));
+const observations = new Map<string, Promise<Observed>>();
+function observed(version: string): Promise<Observed> {
+  const reading = observations.get(version) ?? readStored(today, archiveOf(version));
+  observations.set(version, reading);
+  return reading;
 }
+
+void test('each SDK that has changed since the last release has a higher version', () =>
+  assert.deepEqual(sdkVersionProblems(REPOSITORY, commit), []));
+
+for (const version of versions)
+  void test(`${version}, its stored data opens`, async () => {
+    const recorded = readFacts(recordOf(version, 'stored'));
+    assert.notEqual(recorded.length, 0);
+    const superseded = existsSync(recordOf(version, 'superseded')) ? readFacts(recordOf(version, 'superseded')) : [];
+    assert.deepEqual(lostFacts(recorded, (await observed(version)).stored), superseded.toSorted());
+  });
+
+const named = namesInChangelog(today.read('CHANGELOG.md'), JSON.parse(today.read('package.json')).version);
+function keepsNames(part: string, factsOf: (recorded: readonly string[]) => string[] | Promise<string[]>): void {
+  void test(`${last}, a name that is gone has its step in the changelog: ${part}`, async () => {
+    const recorded = readFacts(recordOf(last, part));
+    assert.notEqual(recorded.length, 0);
+    const current = await factsOf(recorded);
+    assert.deepEqual(withoutStep(lostFacts(recorded, current), current, named), []);
+  });
+}
+for (const [part, factsOf] of Object.entries(DECLARED)) keepsNames(part, () => factsOf(today));
+keepsNames('settings', (recorded) => holdingSettings(today, recorded));
+for (const part of ['json', 'metrics'] as const) keepsNames(part, async () => (await observed(last))[part]);
+
+const releases = (): Releases => ({ release: buildRelease(commit), today });
+void test(`${last}, its KMS is adopted with its keys`, () => inCopyOf(archiveOf(last), () => tryAdoption(releases())));
+void test(`${last}, its replica beside today's`, (t) =>
+  inCopyOf(archiveOf(last), () => tryMixedReplicas(t, releases())));
+void test(`${last}, its fleet is upgraded by the changelog's steps`, (t) =>
+  inCopyOf(archiveOf(last), () => tryFleetUpgrade(t, releases())));

@@ -49,12 +49,6 @@ export class Checkout {
     return (await this.load(name))(...args);
   }
 
-  /** One field of the records in a fleet's folder. @param older the call that reads it in dstack-node 0.6 and earlier */
-  async fleetRecord(fleet: object, field: string, older: [name: string, argument: unknown]): Promise<Untyped> {
-    if (this.glob('src/cli/shared/fleet-folder/records.ts').length === 0) return this.call(...older);
-    return (await this.call('recordsOf', fleet))[field];
-  }
-
   /** Standard output of `dstack <words>`, which must exit with `status`. */
   async dstack(
     words: string,
@@ -110,6 +104,11 @@ export class Checkout {
     const loader = this.root === REPOSITORY ? [] : ['--import', DIRECT_IMPORTS];
     return [...loader, join(this.root, 'bin/dstack.mjs')];
   }
+}
+
+export interface Releases {
+  readonly release: Checkout;
+  readonly today: Checkout;
 }
 
 export async function curl(words: string): Promise<string> {

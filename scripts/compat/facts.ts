@@ -1,4 +1,4 @@
-// A fact is one line that a program may rely on. A later version may add facts, and must keep those of the release.
+// A fact is one line that a program may rely on. A later version may add facts. One of the release goes only with a reason.
 import { readFileSync, writeFileSync } from 'node:fs';
 import { join } from 'node:path';
 

@@ -2,8 +2,7 @@ import assert from 'node:assert/strict';
 import { cpSync } from 'node:fs';
 import type { TestContext } from 'node:test';
 import { PolicyService } from '../../test/support/policy-service.ts';
-import { readJson } from './checkout.ts';
-import type { Releases } from './released-commands.ts';
+import { readJson, type Releases } from './checkout.ts';
 import { DEV, getKey, withDev, withKms } from './services.ts';
 
 /** One replica of each release under one policy service. Whichever names the other, both refuse an epoch that one has left. */

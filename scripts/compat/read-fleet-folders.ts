@@ -46,11 +46,12 @@ async function readReplicatedFiles(checkout: Checkout, observer: Observer): Prom
     );
 
   const file = await checkout.call('readFleetFile', 'replicated/fleet.toml');
-  observer.value('leaked-versions.json', await checkout.fleetRecord(file, 'leakedVersions', ['leakedVersions', file]));
+  const records = await checkout.call('recordsOf', file);
+  observer.value('leaked-versions.json', records.leakedVersions);
   if (existsSync('replicated/leaked-roots.json'))
     observer.value(
       'leaked-roots.json',
-      await checkout.fleetRecord(file, 'recordedSafeEpoch', ['recordedSafeEpoch', 'replicated']),
+      records.recordedSafeEpoch,
     );
   const backup = await checkout.call('lastBackup', file);
   const root = readJson('replicated/roots/2.json').k256_pubkey;
@@ -100,7 +101,7 @@ async function readReplicatedFleet(checkout: Checkout, observer: Observer): Prom
 async function finishLeak(checkout: Checkout, observer: Observer): Promise<void> {
   const fleet = new PracticeFleet('leaking', checkout);
   const file = await checkout.call('readFleetFile', 'leaking/fleet.toml');
-  observer.value('leak.json', await checkout.fleetRecord(file, 'leak', ['readLeak', file]));
+  observer.value('leak.json', (await checkout.call('recordsOf', file)).leak);
   await fleet.running(checkout, async () => {
     await observer.command('fleet rotate --leaked --activate', '--file leaking/fleet.toml', 4);
     await observer.command('fleet rotate --leaked --revoke', '--file leaking/fleet.toml');

@@ -12,16 +12,16 @@ import { readOperatorFiles } from './operator-files.ts';
 import { readPeerRecords } from './peer-records.ts';
 import { readPolicyDatabase } from './policy-database.ts';
 import { readPolicyRevisions } from './policy-revisions.ts';
+import { readOutage } from './fleet-outage.ts';
+import { readCloudFolder } from './read-cloud-folder.ts';
 import { readFleetFolders } from './read-fleet-folders.ts';
 import { readRevocations } from './revocations.ts';
 import { AGENT, cachedImage, DEV, getKey, ROOTS, withDev, withKms, withRotatedKms } from './services.ts';
 import { readUnsentLeak } from './unsent-leak.ts';
 import { recoverWorkstation } from './workstation.ts';
 
-export const OBSERVED = ['stored', 'json', 'metrics'] as const;
-
 /** What a version read from the stored files, and the JSON fields and metrics that it showed meanwhile. */
-export type Observed = Readonly<Record<(typeof OBSERVED)[number], string[]>>;
+export type Observed = Readonly<Record<'stored' | 'json' | 'metrics', string[]>>;
 
 export async function inTemporaryFolder(work: () => Promise<void>): Promise<void> {
   const [before, folder] = [process.cwd(), mkdtempSync(join(tmpdir(), 'dstack-compat-'))];
@@ -62,6 +62,8 @@ export async function readStored(checkout: Checkout, archive: string): Promise<O
     if (existsSync('holder')) await recoverWorkstation(checkout, reader.observer);
     if (existsSync('replicated')) await readFleetFolders(checkout, reader.observer);
     if (existsSync('unsent')) await readUnsentLeak(checkout, reader.observer);
+    if (existsSync('outage')) await readOutage(checkout, reader.observer);
+    if (existsSync('cloud')) await readCloudFolder(checkout, reader.observer);
   });
   return reader.observed;
 }
@@ -89,7 +91,7 @@ class Reader {
     for (const [file, parser] of Object.entries(parsers))
       this.#read(file, await this.#checkout.call(parser, readFileSync(file, 'utf8')));
     // Releases before 0.4.0 stored none of these.
-    for (const file of globSync('appkeys-{sev-snp,epochs-unknown,declared}.json'))
+    for (const file of globSync('appkeys-{sev-snp,tpm,epochs-unknown,declared}.json'))
       this.#read(file, await this.#checkout.call('parseAppKeys', readFileSync(file, 'utf8')));
     for (const file of globSync('expect-more.json'))
       this.#read(file, await this.#checkout.call('parseExpectFile', readFileSync(file)));

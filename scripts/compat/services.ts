@@ -72,6 +72,14 @@ export async function getKey(url: string, client: string, request: object = {}, 
   );
 }
 
+/** Has the agent on this socket get an SVID and a token from its KMS. */
+export async function fetchIdentity(checkout: Checkout, socket: string): Promise<void> {
+  const { fetchSvids } = await checkout.import('dist/sdk/typescript/src/workload-api.js');
+  const stream = fetchSvids(resolve(socket), AbortSignal.timeout(60_000));
+  await stream.next().finally(() => stream.return());
+  await curl(`-f --unix-socket ${socket} http://localhost/GetToken?audience=vault`);
+}
+
 /** What the image cache in `image-cache` measures, after a download from `downloadUrl` if there is one. */
 export async function cachedImage(checkout: Checkout, downloadUrl: string | null): Promise<unknown> {
   const ImageCache = await checkout.load('ImageCache');

@@ -41,7 +41,7 @@ export async function writeUnsentLeak(release: Checkout): Promise<void> {
 export async function readUnsentLeak(checkout: Checkout, observer: Observer): Promise<void> {
   const file = await checkout.call('readFleetFile', FILE);
   observer.value('app-epochs.json', await checkout.call('knownAppEpochs', file));
-  observer.value('leak-<app id>.json', await checkout.fleetRecord(file, 'appLeaks', ['readAppLeaks', file]));
+  observer.value('leak-<app id>.json', (await checkout.call('recordsOf', file)).appLeaks);
   observer.value('callers.json', await checkout.call('listedCallers', LOG));
 
   const fleet = new PracticeFleet('unsent', checkout);

@@ -4,11 +4,13 @@ import { cpSync, globSync, mkdirSync, readFileSync, rmSync, writeFileSync } from
 import { join } from 'node:path';
 import { type Checkout, curl, readJson } from './checkout.ts';
 import { APPS, hashOf, PracticeFleet, replicaTable, urlOf, withFleetPorts } from './practice-fleet.ts';
+import { fetchIdentity } from './services.ts';
 
 export async function writeFleetFolders(release: Checkout): Promise<void> {
   const fleet = new PracticeFleet('replicated', release);
   await fleet.running(release, async () => {
     await writeClients(release, fleet.folder);
+    await fetchIdentity(release, `${fleet.folder}/agent/dstack.sock`);
     await fleet.run('backup');
     fleet.removeReplicas();
     await fleet.addReplicas(['c', 'd'], 'rotate --leaked');

@@ -6,6 +6,7 @@ import { createServer } from 'node:http';
 import type { AddressInfo } from 'node:net';
 import { join } from 'node:path';
 import { type Checkout, curl, readJson, type Untyped } from './checkout.ts';
+import { writeOutage } from './fleet-outage.ts';
 import { writeFleet } from './fleet.ts';
 import { writeGcpFiles } from './gcp-files.ts';
 import { writeGrowth } from './log-companions.ts';
@@ -17,6 +18,7 @@ import { writeRevocations } from './revocations.ts';
 import { cachedImage, DEV, getKey, ROOTS, withDev, withRotatedKms } from './services.ts';
 import { writeUnsentLeak } from './unsent-leak.ts';
 import { writeShare } from './workstation.ts';
+import { writeCloudFolder } from './write-cloud-folder.ts';
 import { writeFleetFolders } from './write-fleet-folders.ts';
 
 /** Has a release write each of its stored formats into the working directory. All evidence is simulated. */
@@ -50,6 +52,8 @@ export async function writeStored(release: Checkout): Promise<void> {
   await writeGcpFiles(release);
   await writeFleetFolders(release);
   await writeUnsentLeak(release);
+  await writeOutage(release);
+  await writeCloudFolder(release);
   await writeShare(release);
   await writePolicyRevisions(release);
   await writePolicyDatabase(release);
