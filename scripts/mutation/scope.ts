@@ -71,9 +71,11 @@ export const KEY_AREAS: Readonly<Record<string, Area>> = {
       'src/kms/policy/webhook/{webhook-policy,webhook-calls,webhook-exchange,webhook-generation,file-calls}.ts',
       'src/kms/policy/chain/{verdict,requests,quorum,round,voter}.ts',
       'src/cli/chain/newest-view.ts',
+      'src/kms/config/chain-rules.ts',
     ],
     tests: [
       'test/kms/policy/file/{file-decisions,gpu-denial-reasons,identity-names}.test.ts',
+      'test/kms/config/chain-rules.test.ts',
       'test/kms/policy/chain/{chain,quorum-order,requests,stuck-provider,verdict}.test.ts',
       'test/kms/policy/webhook/{service-changes,webhook-decisions}.test.ts',
     ],

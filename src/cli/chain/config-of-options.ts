@@ -1,4 +1,4 @@
-import { type ChainConfig, chainOf, chainTable } from '../../kms/config/chain-config.js';
+import { type ChainConfig, chainOf, chainTable, isOpenToOthers } from '../../kms/config/chain-config.js';
 import { CommandError } from '../../lib/errors/command-error.js';
 import type { ChainOptions } from './options.js';
 
@@ -21,7 +21,14 @@ export function configOfOptions(
     chain_id: chainId,
     block_tag: blockTag,
   });
-  if (parsed.success) return chainOf(parsed.data);
-  const problems = parsed.error.issues.map(({ path, message }) => `${path.join('.')}: ${message}`);
-  throw new CommandError('USAGE', problems.join('; '));
+  if (!parsed.success) {
+    const problems = parsed.error.issues.map(({ path, message }) => `${path.join('.')}: ${message}`);
+    throw new CommandError('USAGE', problems.join('; '));
+  }
+  const plain = urls.find(isOpenToOthers);
+  if (plain === undefined) return chainOf(parsed.data);
+  throw new CommandError(
+    'USAGE',
+    `${new URL(plain).origin} is plain http, so anybody on the path can forge its answers; use https`,
+  );
 }

@@ -1,5 +1,6 @@
 import { z } from 'zod';
 import { chainOf, chainTable } from './chain-config.js';
+import { providerProblems } from './chain-rules.js';
 import { pinnedCas } from './pinned-cas.js';
 import { duration } from '../../lib/config/duration.js';
 import { camelCased, pathOrBlank } from '../../lib/config/values.js';
@@ -78,6 +79,12 @@ export const authApiTable = z
       });
     if (type === 'file' && file.path === '')
       context.addIssue({ code: 'custom', path: ['file', 'path'], message: 'needed by core.auth_api.type = "file"' });
+  })
+  .superRefine((raw, context) => {
+    // Only a table without other mistakes can be read.
+    if (raw.type !== 'chain' || raw.chain === undefined || context.issues.length > 0) return;
+    for (const message of providerProblems(chainOf(raw.chain), raw))
+      context.addIssue({ code: 'custom', path: ['chain', 'rpc_urls'], message });
   });
 
 export function authApiOf(raw: z.infer<typeof authApiTable>) {

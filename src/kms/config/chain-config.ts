@@ -32,8 +32,7 @@ const providerTable = z.strictObject({
   headers: z.record(z.string(), z.string().regex(/^[ -~]*$/, 'must be printable ASCII')).optional(),
   /**
    * The text of up to 16 certificates in PEM. [Only these](docs/guides/on-chain-policy.md#pin-their-cas) can then vouch
-   * for that endpoint. It needs an `https://` URL.
-   * @default the public CAs
+   * for that endpoint. It needs an `https://` URL, and a KMS demands it beyond loopback.
    */
   ca: z.string().optional(),
 });
@@ -55,7 +54,7 @@ export const chainTable = z
     /** The id of the chain. */
     chain_id: z.int().min(1),
     /**
-     * How many endpoints must agree. It must be more than half of them.
+     * How many endpoints must agree. It must be more than half of them, and beyond loopback fewer than all.
      * @default the majority
      */
     quorum: z.int().optional(),
@@ -72,12 +71,10 @@ export const chainTable = z
      * contract.
      */
     nitro_device_id: enumValue(['auto', 'pcr4', 'legacy']).default('auto'),
-    /** Allow plain HTTP beyond loopback. */
-    insecure_allow_http: z.boolean().default(false),
   })
-  .superRefine(({ rpc_urls: providers, quorum, insecure_allow_http: allowsHttp }, context) => {
+  .superRefine(({ rpc_urls: providers, quorum }, context) => {
     const urls = providers.map(urlOf);
-    const message = urlError(urls, allowsHttp) ?? providers.map(keyError).find((text) => text !== null);
+    const message = urlError(urls) ?? providers.map(keyError).find((text) => text !== null);
     if (message !== undefined) context.addIssue({ code: 'custom', path: ['rpc_urls'], message });
     for (const [index, provider] of providers.entries()) {
       const problem = caError(provider);
@@ -98,7 +95,6 @@ export function chainOf(raw: z.infer<typeof chainTable>) {
     max_block_age: maxBlockAgeSeconds,
     timeout,
     nitro_device_id: deviceId,
-    insecure_allow_http: _allowsHttp,
     ...settings
   } = raw;
   return camelCased({
@@ -154,17 +150,16 @@ function majority(urls: readonly unknown[]): number {
   return Math.floor(urls.length / 2) + 1;
 }
 
-function urlError(urls: readonly string[], allowsHttp: boolean): string | null {
-  const origins = new Set<string>();
+function urlError(urls: readonly string[]): string | null {
+  const voters = new Set<string>();
   for (const [index, url] of urls.entries()) {
     if (!URL.canParse(url) || !/^https?:$/.test(new URL(url).protocol)) return `entry ${index + 1} is not an https URL`;
     // The first endpoint would get the access keys of the others as its path.
     if (/[,\s]https?:\/\//i.test(url.trim())) return `entry ${index + 1} holds several URLs; give each its own entry`;
-    const { origin } = new URL(url);
-    if (isOpenToOthers(url) && !allowsHttp)
-      return `${origin} is plain http, so anybody on the path can forge its answers; use https or set insecure_allow_http`;
-    if (origins.has(origin)) return `${origin} is listed twice; a provider has one vote`;
-    origins.add(origin);
+    const parsed = new URL(url);
+    const voter = isLoopbackUrl(parsed) ? parsed.origin : parsed.hostname.replace(/\.$/, '');
+    if (voters.has(voter)) return `${voter} is listed twice; a provider has one vote`;
+    voters.add(voter);
   }
   return null;
 }

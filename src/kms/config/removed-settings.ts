@@ -4,4 +4,5 @@ import type { RemovedSetting } from '../../lib/config/unsupported.js';
 export const REMOVED_KMS_SETTINGS: readonly RemovedSetting[] = [
   { key: 'core.profile', step: 'remove it: every default is the safe one' },
   { key: 'core.accept', step: 'remove it, and the KMS names each setting that you then need' },
+  { key: 'core.auth_api.chain.insecure_allow_http', step: 'set core.auth_api.insecure_allow_http in its place' },
 ];

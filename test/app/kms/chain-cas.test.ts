@@ -43,7 +43,8 @@ async function setUp(core: Record<string, unknown> = {}) {
       const ca = cas[index];
       return { url: `https://${name}/v2/{key}`, key_env: 'PROVIDER_KEY', ...(ca && { ca: pem(ca) }) };
     });
-    return { ...core, auth_api: { type: 'chain', chain: { ...chain, rpc_urls } } };
+    const waiver = cas.includes(null) && { insecure_allow_public_cas: true };
+    return { ...core, auth_api: { type: 'chain', ...waiver, chain: { ...chain, rpc_urls } } };
   };
   const restartWith = async (...cas: (TestCertificate | null)[]): Promise<void> => {
     kms.core = pinning(...cas);
@@ -63,6 +64,7 @@ it('one server with a certificate for all names gets a key only where its CA cou
   await expect(kms.key(APP)).rejects.toThrow(/no quorum.*not from a pinned CA, and names the issuer "public"/);
   expect(server.received).toBe('');
 
+  // The setting that names the weak choice lets a KMS with such providers start again, with its root.
   await restartWith(null, null, null);
   expect(await kms.key(APP)).toEqual(key);
 

@@ -6,7 +6,7 @@ import { parseKmsConfig } from '../../../src/kms/config/kms-config.js';
 import { sharedCa } from '../../../src/kms/config/shared-ca.js';
 import { readToml } from '../../../src/lib/config/toml.js';
 import { certificatePem } from '../../../src/lib/x509/pem.js';
-import { authority, issuedBy, pem, SERVER_KEY, trustPublicly } from '../../support/chain/authorities.js';
+import { authority, issuedBy, pem, SERVER_KEY } from '../../support/chain/authorities.js';
 
 const CONTRACT = { kms_contract: 'ab'.repeat(20), chain_id: 1 };
 const [A, B, C] = [authority('A'), authority('B'), authority('C')];
@@ -17,7 +17,7 @@ const [R1, R4, AMAZON] = [publicRoot('GTS Root R1'), publicRoot('GTS Root R4'), 
 
 describe('the setting', () => {
   const parse = (entry: object) =>
-    parseKmsConfig({ core: { auth_api: { type: 'chain', chain: { ...CONTRACT, rpc_urls: [entry] } } } }, 'test')
+    parseKmsConfig({ core: { auth_api: { type: 'chain', insecure_allow_few_providers: true, chain: { ...CONTRACT, rpc_urls: [entry] } } } }, 'test')
       .authApi;
 
   it('may be pasted into an entry with indentation and Windows line ends, and needs no API key', () => {
@@ -52,20 +52,18 @@ describe('the setting', () => {
 });
 
 describe('one CA can vouch for a quorum', () => {
-  /** Each is the `ca` of an endpoint, null for none, or a URL. @returns the letters of the endpoints that share a CA */
-  const sharing = (entries: readonly (string | null)[], quorum?: number): string => {
+  /** Each is the `ca` of an endpoint, or the URL of one that pins A. @returns the letters of the endpoints that share a CA */
+  const sharing = (entries: readonly string[], quorum?: number): string => {
     const rpc_urls = entries.map((ca, index) => {
       const url = `https://${'abcde'[index]}.example`;
-      return ca?.startsWith('http') ? ca : ca === null ? url : { url, ca };
+      return ca.startsWith('http') ? { url: ca, ca: pem(A) } : { url, ca };
     });
     const origins = sharedCa(chainOf(chainTable.parse({ ...CONTRACT, rpc_urls, quorum }))) ?? [];
     return origins.map((origin) => origin.charAt('https://'.length)).join('');
   };
   const below = (name: string, issuer = A): string => pem(authority(name, { issuer }));
 
-  it.each<[string, (string | null)[], string]>([
-    ['no pins', [null, null, null], 'abc'],
-    ['one pin', [pem(A), null, null], 'bc'],
+  it.each<[string, string[], string]>([
     ['three organisations', [X1 + X2, R1 + R4, AMAZON], ''],
     ['one root twice', [X1, AMAZON, X1], 'ac'],
     ['two roots of ISRG', [X1, X2, AMAZON], 'ab'],
@@ -79,23 +77,14 @@ describe('one CA can vouch for a quorum', () => {
     ['one key under two names', [pem(A), pem(B), pem(authority('renamed', { key: A.key }))], 'ac'],
     ['a root and its intermediate', [pem(A), below('R1'), pem(C)], 'ab'],
     ['two intermediates of one root', [below('R1'), below('R2'), pem(C)], 'ab'],
-    ['a public pin beside no pin', [X1, pem(B), null], 'ac'],
-    ['an intermediate beside no pin', [below('R1'), pem(B), null], 'ac'],
-    ['private roots beside no pin', [pem(A), pem(B), null], ''],
-    ['loopback', ['https://localhost', 'https://127.0.0.1', null], ''],
+    ['loopback', ['https://localhost', 'https://127.0.0.1', pem(A)], ''],
     ['a single endpoint', [pem(A)], 'a'],
     ['two of five', [X1, X2, R1, R4, AMAZON], ''],
-    ['two of five beside no pin', [X1, X2, R1, R4, null], 'abe'],
   ])('with %s', (_, entries, expected) => {
     expect(sharing(entries)).toBe(expected);
   });
 
   it('unless the quorum is higher than its share', () => {
-    expect([sharing([X1, X2, R1], 3), sharing([X1, X2, null], 3)]).toEqual(['', 'abc']);
-  });
-
-  it('if Node was told to trust a private root', () => {
-    trustPublicly(B);
-    expect(sharing([pem(A), pem(B), null])).toBe('bc');
+    expect([sharing([X1, X2, R1], 3), sharing([X1, X2, X1], 3)]).toEqual(['', 'abc']);
   });
 });

@@ -1,8 +1,9 @@
 import { expect, it } from 'vitest';
 import { parseKmsConfig } from '../../../src/kms/config/kms-config.js';
+import { authority, pem } from '../../support/chain/authorities.js';
 
 const VALID = {
-  rpc_urls: ['a', 'b', 'c', 'd'].map((name) => `https://${name}.example/secret`),
+  rpc_urls: ['a', 'b', 'c', 'd'].map((name) => ({ url: `https://${name}.example/secret`, ca: pem(authority(name)) })),
   kms_contract: 'AB'.repeat(20),
   chain_id: 8453,
 };
@@ -14,7 +15,7 @@ it('defaults to a majority and to finalized blocks', () => {
 });
 
 it('takes a URL that is text as it stands', () => {
-  const urls = ['https://a.example/${KEY}', 'https://b.example/{key}'];
+  const urls = ['https://localhost:1/${KEY}', 'https://localhost:2/{key}'];
   expect(parse({ ...VALID, rpc_urls: urls })).toMatchObject({ rpcUrls: urls, providerKeys: new Map() });
 });
 
@@ -23,7 +24,6 @@ it.each([
   [{ quorum: 5 }, 'from 3 to 4'],
   [{ rpc_urls: [] }, 'rpc_urls'],
   [{ rpc_urls: ['https://a.example/secret', 'https://A.example:443/other'] }, 'listed twice'],
-  [{ rpc_urls: ['http://a.example/secret'] }, 'insecure_allow_http'],
   [{ rpc_urls: ['wss://a.example/secret'] }, 'not an https URL'],
   [{ rpc_urls: ['https://a.example/x,https://b.example/secret'] }, 'several URLs'],
   [{ rpc_urls: 'https://a.example/secret' }, 'rpc_urls'],

@@ -18,7 +18,7 @@ const service = (url: string) => ({ auth_api: { webhook: { url } } });
 const chain = (more = {}) => ({
   auth_api: {
     type: 'chain',
-    chain: { rpc_urls: ['https://a.example/SECRET'], kms_contract: 'ab'.repeat(20), chain_id: 1, ...more },
+    chain: { rpc_urls: ['https://localhost/SECRET'], kms_contract: 'ab'.repeat(20), chain_id: 1, ...more },
   },
 });
 const backup = (...names: string[]) => ({
@@ -46,14 +46,14 @@ it.each([
   ['defaults', {}, { identity: { svid_lifetime: 3600 } }],
   ['order', backup('a', 'c'), backup('c', 'a')],
   ['credentials', service('https://a:b@p.example/?key=1'), service('https://p.example')],
-  ['providers and spelling', chain(), chain({ rpc_urls: ['https://b.example'], kms_contract: `0x${'AB'.repeat(20)}` })],
+  ['providers and spelling', chain(), chain({ rpc_urls: ['http://127.0.0.1'], kms_contract: `0x${'AB'.repeat(20)}` })],
 ])('ignores %s', (_, one, other) => {
   expect(of(one)).toEqual(of(other));
 });
 
 it('lets a replica with pinned endpoints stand beside one without', () => {
   const released = chain();
-  const pinned = chain({ rpc_urls: [{ url: 'https://a.example', ca: pem(authority('a')) }] });
+  const pinned = chain({ rpc_urls: [{ url: 'https://localhost', ca: pem(authority('a')) }] });
   expect(settingsDigest(of(pinned))).toEqual(settingsDigest(of(released)));
   expect([between(pinned, released), between(released, pinned)]).toEqual([[], []]);
 });

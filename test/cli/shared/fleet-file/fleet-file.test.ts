@@ -39,7 +39,7 @@ it.each([
   [SITE, 'auth_api.chain.rpc_urls = [{ url = "https://a:hunter2@b" }]', 'rpc_urls: must have no user'],
   [
     /auth_api.*/,
-    `auth_api = { type = "chain", chain = { chain_id = 1, kms_contract = "${'ab'.repeat(20)}", rpc_urls = [{ url = "https://a/{key}", key_env = "A" }] } }`,
+    `auth_api = { type = "chain", chain = { chain_id = 1, kms_contract = "${'ab'.repeat(20)}", rpc_urls = [{ url = "https://localhost/{key}", key_env = "A" }] } }`,
     'rpc_urls: a described machine gets no secrets',
   ],
   [SITE, 'audit = 5', 'line 14: settings.core.audit: must be a table'],

@@ -92,7 +92,7 @@ it("`dstack chain check` keeps to the pins whatever widens Node's trust", async 
     const rpc_urls = names.map((name, at) =>
       cas[at] ? { url: `https://${name}`, ca: pem(cas[at]) } : `https://${name}`,
     );
-    const auth_api = { type: 'chain', chain: { ...node.settings, rpc_urls } };
+    const auth_api = { type: 'chain', insecure_allow_public_cas: true, chain: { ...node.settings, rpc_urls } };
     writeFileSync(join(folder, 'kms.toml'), stringify({ core: { auth_api } }));
     const { stdout, stderr } = await dstack(['chain', 'check', '-c', join(folder, 'kms.toml')]);
     return String(stdout) + stderr;
