@@ -71,7 +71,9 @@ function laggards(reports: readonly Report[]): readonly string[] {
   return others
     .filter(({ head }) => JSON.stringify(head) !== JSON.stringify(first.head))
     .map(({ endpoint: { origin }, head: { number } }) =>
-      number < first.head.number ? `${origin} is at block ${number}, behind ${leader}` : `${origin} differs from ${leader}`,
+      number < first.head.number
+        ? `${origin} is at block ${number}, behind ${leader}`
+        : `${origin} differs from ${leader}`,
     );
 }
 

@@ -17,8 +17,14 @@ const [R1, R4, AMAZON] = [publicRoot('GTS Root R1'), publicRoot('GTS Root R4'), 
 
 describe('the setting', () => {
   const parse = (entry: object) =>
-    parseKmsConfig({ core: { auth_api: { type: 'chain', insecure_allow_few_providers: true, chain: { ...CONTRACT, rpc_urls: [entry] } } } }, 'test')
-      .authApi;
+    parseKmsConfig(
+      {
+        core: {
+          auth_api: { type: 'chain', insecure_allow_few_providers: true, chain: { ...CONTRACT, rpc_urls: [entry] } },
+        },
+      },
+      'test',
+    ).authApi;
 
   it('may be pasted into an entry with indentation and Windows line ends, and needs no API key', () => {
     const pasted = `${X1}\n# The spare\n${X2}\n`.replaceAll('\n', '\r\n    ');

@@ -38,7 +38,12 @@ it.each<[string, object, string, readonly string[]]>([
   ['one beside one on loopback', { rpc_urls: [A, 'http://localhost'] }, 'no provider spare', [FEW]],
   ['a quorum of all', { rpc_urls: [A, B, C], quorum: 3 }, '3 of 3 leaves no provider spare', [FEW]],
   ['one without a CA', { rpc_urls: [A, B, C.url] }, 'any public CA can vouch for https://c.example. ', [PUBLIC_CAS]],
-  ['one CA for a quorum', { rpc_urls: [A, B, pinned('c', 'a')] }, 'https://a.example, https://c.example,', [PUBLIC_CAS]],
+  [
+    'one CA for a quorum',
+    { rpc_urls: [A, B, pinned('c', 'a')] },
+    'https://a.example, https://c.example,',
+    [PUBLIC_CAS],
+  ],
   ['plain HTTP', { rpc_urls: [A, B, 'http://c.example/secret'] }, 'answers of http://c.example. ', [HTTP]],
   ['all at once', { rpc_urls: [A.url, 'http://b.example'] }, 'no provider spare', WAIVERS],
 ])('takes %s only by the names of that choice', (_, chain, cause, needed) => {

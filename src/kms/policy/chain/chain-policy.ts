@@ -211,7 +211,11 @@ function headsOf(voters: Agreement<unknown>['voters']): Pick<Authorization, 'pol
 }
 
 function sightingOf(roots: CurrentRoot | undefined, round: Round, found: Agreement<unknown>): Sighting {
-  return { roots: `${roots?.rootEpochHash} ${roots?.latestRootEpochHash}`, round, confirmedBlock: confirmedByAll(found) };
+  return {
+    roots: `${roots?.rootEpochHash} ${roots?.latestRootEpochHash}`,
+    round,
+    confirmedBlock: confirmedByAll(found),
+  };
 }
 
 function overtakes(one: Sighting, other: Sighting): boolean {

@@ -53,7 +53,12 @@ export class PublicResults {
    * @returns null if it cannot
    * @throws ServiceError RESOURCE_EXHAUSTED, too
    */
-  async aboutApp<T>(appId: string, sender: string, differ: Question<boolean>, question: Question<T>): Promise<T | null> {
+  async aboutApp<T>(
+    appId: string,
+    sender: string,
+    differ: Question<boolean>,
+    question: Question<T>,
+  ): Promise<T | null> {
     const reading = this.#current(true);
     const { answer: isNeeded, voters } = await watched(reading, 'applications differ', (round) => round.agreed(differ));
     if (!isNeeded) return null;

@@ -45,7 +45,10 @@ async function following(nodes: Node[], settings: object = {}, clock?: () => num
   return { chain, timing, asked };
 }
 
-const BLOCKS = { subject: 'blocks', read: async ({ confirmed, head }: View) => [confirmed.header.number, head.header.number] };
+const BLOCKS = {
+  subject: 'blocks',
+  read: async ({ confirmed, head }: View) => [confirmed.header.number, head.header.number],
+};
 const blocksOf = async (chain: Chain) => (await chain.agreed(BLOCKS)).answer;
 const newestOf = (chain: Chain) => atNewestBlock(chain, BLOCKS.read);
 
@@ -145,9 +148,7 @@ it('an answer with the id of an earlier request is no vote', async () => {
   onTestFinished(() => void server.close());
   const url = `http://127.0.0.1:${(server.address() as AddressInfo).port}`;
   const { chain } = await following([], { rpc_urls: [url], quorum: 1 });
-  await expect(blocksOf(chain)).rejects.toEqual(
-    refusedWith('BACKEND_CHAIN_UNAVAILABLE', 'belongs to another request'),
-  );
+  await expect(blocksOf(chain)).rejects.toEqual(refusedWith('BACKEND_CHAIN_UNAVAILABLE', 'belongs to another request'));
 });
 
 it('an answer that is not JSON is no vote', async () => {

@@ -64,12 +64,16 @@ it('does not wait for another code, whatever its words are', async () => {
   await expect(ask(later())).rejects.toThrow('JSON-RPC error -32000');
 });
 
-it.each([429, { error: { code: -32_005 } }])('`dstack chain check` gets through the rate limit %j', { timeout: 60_000 }, async (refusal) => {
-  const rpcUrl = await urlsOf(rateLimited(honest, 6, 300, refusal));
-  const entries = { appId: APP_ID, composeHash: [COMPOSE], osImage: [OS_IMAGE] };
-  const options = { rpcUrl, contract: node.kms, chainId: 31_337, blockTag: 'latest', ...entries };
-  expect(await runChainCommand('check', options, {})).toMatchObject({ status: 0 });
-});
+it.each([429, { error: { code: -32_005 } }])(
+  '`dstack chain check` gets through the rate limit %j',
+  { timeout: 60_000 },
+  async (refusal) => {
+    const rpcUrl = await urlsOf(rateLimited(honest, 6, 300, refusal));
+    const entries = { appId: APP_ID, composeHash: [COMPOSE], osImage: [OS_IMAGE] };
+    const options = { rpcUrl, contract: node.kms, chainId: 31_337, blockTag: 'latest', ...entries };
+    expect(await runChainCommand('check', options, {})).toMatchObject({ status: 0 });
+  },
+);
 
 it('decides through a distant provider', async () => {
   await expect(ask((await behind([distant(honest, 300)]))())).resolves.toHaveProperty('epochs');

@@ -98,7 +98,10 @@ const CHANGES: Record<string, Change> = {
     make: () => node.chain.send(APP_ID, 'removeComposeHashAtEpoch(uint256,bytes32)', 0n, COMPOSE),
     asked: [[key, REFUSED]],
   },
-  'a revoked device': { make: () => node.chain.send(APP_ID, 'setAllowAnyDevice(bool)', false), asked: [[key, REFUSED]] },
+  'a revoked device': {
+    make: () => node.chain.send(APP_ID, 'setAllowAnyDevice(bool)', false),
+    asked: [[key, REFUSED]],
+  },
   'a revoked image': {
     make: () => list('remove', 'OsImageHash', 0n, OS_IMAGE),
     asked: [
@@ -222,12 +225,12 @@ it('takes neither a lower minimum nor an earlier `kmsInfo` from a provider that 
   await startOver();
   const minimum = [{ cpuid: '00a00f11', bootloader: 1, tee: 0, snp: 9, microcode: 1 }];
   await node.chain.send(node.kms, 'setSevSnpTcbRequirements(string)', JSON.stringify(minimum));
-  await node.chain.send(node.kms, 'setKmsInfo((bytes,bytes,bytes,bytes))', [filled(7, 33), filled(8, 91), '0x', '0x']);
+  await activateRoot(node, 1);
   const stuck = stuckAt(honest, blocks.before, blocks.before);
   const answers = async (third: Behaviour) => {
     const policy = replicaBehind(honest, stuck, third)();
     return Promise.all([policy.sevSnpTcbRequirements(), policy.publishedRoot()].map(outcomeOf));
   };
   expect(await answers(async () => 502)).toEqual([UNDECIDED, UNDECIDED]);
-  expect(await answers(distant(honest, 15))).toEqual([minimum, { k256: '07'.repeat(33), ca: '08'.repeat(91) }]);
+  expect(await answers(distant(honest, 15))).toEqual([minimum, { k256: '01'.repeat(33), ca: '01'.repeat(91) }]);
 });
