@@ -42,7 +42,8 @@ export const OS_IMAGES = {
   'dstack-0.5.11': tdxImage('0.5.11', '0.5'),
   'dstack-0.6.1': tdxImage('0.6.1', '0.6'),
   'dstack-0.6.4': tdxImage('0.6.4', '0.6.4'),
-  'dstack-cloud-0.6.0': gcpImage('0.6'),
+  // Despite its name, it is built from upstream's commit 7e0260eb, whose boot flow is that of dstack 0.5.
+  'dstack-cloud-0.6.0': gcpImage('0.5'),
   'dstack-cloud-0.6.4': gcpImage('0.6.4'),
 } as const satisfies Record<string, OsImage>;
 

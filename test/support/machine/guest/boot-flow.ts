@@ -25,7 +25,7 @@ interface AppCompose {
   readonly storage_fs?: string;
 }
 
-const { platform, release, mrConfigId } = readLaunch();
+const { release, mrConfigId } = readLaunch();
 const knowsEpochs = release === '0.6.4';
 const sha256 = (data: Uint8Array | string): Buffer => createHash('sha256').update(data).digest();
 const bytes = (hex: unknown): Buffer => Buffer.from(String(hex ?? ''), 'hex');
@@ -33,11 +33,11 @@ const bytes = (hex: unknown): Buffer => Buffer.from(String(hex ?? ''), 'hex');
 /** No other file of the host ever reaches a guest. */
 function copyHostFiles(): void {
   const limits = {
-    'app-compose.json': 50 * KIB * KIB,
+    'app-compose.json': release === '0.5' ? 256 * KIB : 50 * KIB * KIB,
     '.sys-config.json': 32 * KIB,
     '.instance_info': 10 * KIB,
     '.encrypted-env': 256 * KIB,
-    '.user-config': 50 * KIB * KIB,
+    '.user-config': (release === '0.5' ? 1 : 50) * KIB * KIB,
     ...(knowsEpochs && { '.sealed-env': 384 * KIB }),
   };
   mkdirSync(SHARED, { recursive: true });
@@ -106,8 +106,10 @@ const compose = sharedJson<AppCompose>('app-compose.json');
 const { vm_config: vmConfig, mr_config: mrConfig = '' } = sysConfig();
 const instance = sharedJson<Record<string, string>>('.instance_info');
 const composeHash = sha256(shared('app-compose.json') ?? '');
-const appId = instance['app_id'] ? bytes(instance['app_id']) : composeHash.subarray(0, 20);
-const instanceId = sha256(Buffer.concat([bytes(instance['instance_id_seed']), appId])).subarray(0, 20);
+const givenId = instance['app_id'] ? bytes(instance['app_id']) : composeHash.subarray(0, 20);
+// dstack 0.5 measures the host's id only for a machine that has its keys from a KMS.
+const appId = release === '0.5' && compose.key_provider !== 'kms' ? composeHash.subarray(0, 20) : givenId;
+const instanceId = sha256(Buffer.concat([bytes(instance['instance_id_seed']), givenId])).subarray(0, 20);
 
 mkdirSync('/run/log/dstack', { recursive: true });
 writeFileSync('/run/log/dstack/runtime_event_version', '1');
@@ -123,6 +125,7 @@ await measure('instance-id', compose.no_instance_id === true ? '' : instanceId);
 await measure('boot-mr-done');
 
 const keys = await keysFrom(compose.key_provider);
+if (release === '0.5' && keys.mrKms !== undefined) await measure('mr-kms', keys.mrKms);
 if (keys.osImageHash !== undefined) await measure('os-image-hash', bytes(keys.osImageHash));
 verifyPin(keys, compose.key_provider_id);
 await measure('key-provider', JSON.stringify(keys.provider));
@@ -144,6 +147,6 @@ writeFileSync('/dstack/docker-compose.yaml', `${compose.docker_compose_file}\n`)
 try {
   if (compose.gateway_enabled === true) await register(evidence);
 } catch (error) {
-  if (release === '0.5' || (platform === 'gcp-tdx' && !knowsEpochs)) throw error;
+  if (release === '0.5') throw error;
   writeFileSync(`${TO_HOST}/boot.error`, `the app has no ingress route: ${error}`);
 }

@@ -2,6 +2,8 @@
 // tells the KMS which root the application pins.
 import { randomBytes, X509Certificate } from 'node:crypto';
 import type { EvidenceSource } from '../../../../src/attestation/evidence/evidence-source.js';
+import { unverifiedAppInfo } from '../../../../src/attestation/evidence/measurements.js';
+import { decodeSentEvidence, evidenceInCertificate } from '../../../../src/attestation/ra-tls/sent-evidence.js';
 import { makeClientCertificate } from '../../../../src/client/temp-ca-certificate.js';
 import { atFirstOf, call, type Tls } from './prpc.js';
 import { sharedJson, sysConfig } from './shared-files.js';
@@ -20,6 +22,8 @@ export interface ProvidedKeys {
   /** The payload of the event `key-provider`. */
   readonly provider: { readonly name: string; readonly id: string };
   readonly osImageHash?: string;
+  /** The measurement in the KMS's certificate, if that has evidence. */
+  readonly mrKms?: Uint8Array;
   /** Only from a KMS, and only from dstack 0.6.4. */
   readonly epochs?: Epochs;
 }
@@ -72,8 +76,10 @@ async function withoutEpochs(url: string, evidence: EvidenceSource): Promise<Pro
   const shown = await call<Record<'ca_cert' | 'temp_ca_cert' | 'temp_ca_key', string>>(`${url}/GetTempCaCert`, {});
   const { ca_cert: anchor, temp_ca_cert, temp_ca_key } = shown.answer;
   const tempCa = { tmp_ca_cert: temp_ca_cert, tmp_ca_key: temp_ca_key };
-  const { answer } = await getAppKey(url, { ...(await identity(evidence, tempCa)), anchor });
-  return provided(answer, anchor, { url, ...tempCa });
+  const { answer, server } = await getAppKey(url, { ...(await identity(evidence, tempCa)), anchor });
+  const sent = evidenceInCertificate(server.raw, null);
+  const measured = sent && { mrKms: unverifiedAppInfo(decodeSentEvidence(sent), { view: 'runtime' }).mrAggregated };
+  return { ...provided(answer, anchor, { url, ...tempCa }), ...measured };
 }
 
 /** The root comes with the keys, and must itself have signed the KMS's certificate. */

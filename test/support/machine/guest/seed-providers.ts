@@ -1,7 +1,7 @@
 // Stand in for the key providers that need no KMS (notes/guest-agent.md sections 13 and 15). Each key depends on what
 // docs/reference/hosts.md says, and on nothing else.
 import { execFileSync } from 'node:child_process';
-import { createECDH, createHash, createPrivateKey } from 'node:crypto';
+import { createECDH, createHash, createPrivateKey, createPublicKey } from 'node:crypto';
 import { writeFileSync } from 'node:fs';
 import type { PlatformEvidence } from '../../../../src/attestation/evidence/attestation.js';
 import { tdReportOf } from '../../../../src/attestation/tdx/quote.js';
@@ -41,7 +41,7 @@ function fromSeed(...seed: readonly Uint8Array[]) {
   const certify = ['req', '-x509', '-key', '/run/app-root.key', '-subj', '/CN=App Root Cert'];
   return {
     key,
-    pubkey: point.toString('hex'),
+    pubkey: createPublicKey(key).export({ format: 'der', type: 'spki' }).toString('hex'),
     file: {
       disk_crypt_key: derived('disk').toString('hex'),
       env_crypt_key: '',
