@@ -14,7 +14,9 @@ export function buildRelease(commit: string): Checkout {
     const input = execFileSync('git', ['archive', commit], { cwd: REPOSITORY, maxBuffer: 2 ** 30 });
     execFileSync('tar', ['-x'], { cwd, input });
     execFileSync('npm', ['ci', '--ignore-scripts', '--include=dev', '--no-audit', '--loglevel=error'], { cwd });
-    execFileSync(process.execPath, ['node_modules/typescript/bin/tsc', '-p', 'tsconfig.build.json', '--noCheck'], { cwd });
+    execFileSync(process.execPath, ['node_modules/typescript/bin/tsc', '-p', 'tsconfig.build.json', '--noCheck'], {
+      cwd,
+    });
     writeFileSync(stamp, '');
   }
   return new Checkout(cwd);

@@ -27,7 +27,8 @@ export async function withCloudChain(checkout: Checkout, work: (chain: CloudChai
     await node.send(contract, 'transferOwnership(address)', timelock);
     await node.rpc('anvil_mine', 3, 0);
     const importFile = async (path: string): Promise<void> => {
-      for (const { to, data } of readJson(path).transactions as Untyped[]) await node.transact({ from: safe, to, data });
+      for (const { to, data } of readJson(path).transactions as Untyped[])
+        await node.transact({ from: safe, to, data });
       await node.rpc('evm_increaseTime', DELAY_SECONDS);
       await node.rpc('anvil_mine', 3, 0);
     };

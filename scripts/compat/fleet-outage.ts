@@ -23,14 +23,20 @@ export async function writeOutage(release: Checkout): Promise<void> {
   });
   assert.notEqual(readFileSync('outage/retired/kms-d/log-not-saved', 'utf8'), '');
   // The steps after a leak keep this copy only while the first backup of the new root fails.
-  await release.call('savePolicyBeforeActivation', { directory: 'outage' }, readFileSync('leaking/policy.json', 'utf8'));
+  await release.call(
+    'savePolicyBeforeActivation',
+    { directory: 'outage' },
+    readFileSync('leaking/policy.json', 'utf8'),
+  );
   // These describe the recording machine.
   for (const name of globSync(['outage/{env,*.log,clients/*.curl}'])) rmSync(name);
 }
 
 async function writeAdoptingFolder(release: Checkout): Promise<void> {
   mkdirSync('adopting');
-  const replicas = [...'cd'].map((letter) => `\n[[replica]]\nname = "kms-${letter}"\nurl = "${urlOf(letter)}"\nadopted = true\n`);
+  const replicas = [...'cd'].map(
+    (letter) => `\n[[replica]]\nname = "kms-${letter}"\nurl = "${urlOf(letter)}"\nadopted = true\n`,
+  );
   writeFileSync('adopting/fleet.toml', `version = 2\nroot_ca = "../outage/kms-ca.pem"\n${replicas.join('')}`);
   await new PracticeFleet('adopting', release).run('apply');
 }
@@ -46,7 +52,10 @@ export async function readOutage(checkout: Checkout, observer: Observer): Promis
   observer.value('leak-policy.json', await observer.command('policy list', '--policy outage/leak-policy.json'));
   for (const name of ['kms-a', 'kms-c']) {
     const records = (await checkout.dstack(`audit export outage/audit/${name}`)).trim().split('\n');
-    observer.value(`releases of ${name}`, records.map((line) => JSON.parse(line)));
+    observer.value(
+      `releases of ${name}`,
+      records.map((line) => JSON.parse(line)),
+    );
   }
 
   const adopting = await checkout.call('readFleetFile', 'adopting/fleet.toml');

@@ -20,7 +20,9 @@ export function namesInChangelog(changelog: string, version: string): ReadonlySe
  */
 export function withoutStep(lost: readonly string[], current: readonly string[], named: ReadonlySet<string>): string[] {
   const beginnings = new Set(
-    current.map((fact) => wordsOf(subjectOf(fact))).flatMap((words) => words.map((_, at) => words.slice(0, at + 1).join())),
+    current
+      .map((fact) => wordsOf(subjectOf(fact)))
+      .flatMap((words) => words.map((_, at) => words.slice(0, at + 1).join())),
   );
   return lost.flatMap((fact) => {
     const subject = subjectOf(fact);

@@ -22,7 +22,8 @@ export async function readCloudFolder(checkout: Checkout, observer: Observer): P
 
 /** The evidence of the machine and of its root still shows the files that were deployed. */
 async function readEvidence(observer: Observer): Promise<void> {
-  const trust = '--root gcp-evidence/tdx-root.pem --root gcp-evidence/gcp-tpm-root.pem --collateral gcp-evidence/collateral.json';
+  const trust =
+    '--root gcp-evidence/tdx-root.pem --root gcp-evidence/gcp-tpm-root.pem --collateral gcp-evidence/collateral.json';
   const machine = `--compose ${CLOUD}/kms-1/shared/app-compose.json --app-id ${readJson(`${CLOUD}/kms-1/app.json`).app_id}`;
   const { osImage, pcr0 } = readJson('gcp-evidence/about.json');
   const place = `--os-image ${osImage} --gcp-pcr0 ${pcr0} --gcp-project ${CLOUD_PROJECT}`;
@@ -72,6 +73,10 @@ async function readDisk(checkout: Checkout, observer: Observer): Promise<void> {
     assert.equal(root, readJson(`${CLOUD}/root-0.json`).k256_pubkey);
     observer.value('the root on the disk of kms-1', root);
     const token = { DSTACK_KMS_ADMIN_TOKEN: textOf('kms-1/admin.token') };
-    await checkout.dstack(`kms refused --admin https://127.0.0.1:${port} --root-ca ${CLOUD}/kms-1/root-ca.pem`, 0, token);
+    await checkout.dstack(
+      `kms refused --admin https://127.0.0.1:${port} --root-ca ${CLOUD}/kms-1/root-ca.pem`,
+      0,
+      token,
+    );
   });
 }

@@ -48,11 +48,7 @@ async function readReplicatedFiles(checkout: Checkout, observer: Observer): Prom
   const file = await checkout.call('readFleetFile', 'replicated/fleet.toml');
   const records = await checkout.call('recordsOf', file);
   observer.value('leaked-versions.json', records.leakedVersions);
-  if (existsSync('replicated/leaked-roots.json'))
-    observer.value(
-      'leaked-roots.json',
-      records.recordedSafeEpoch,
-    );
+  if (existsSync('replicated/leaked-roots.json')) observer.value('leaked-roots.json', records.recordedSafeEpoch);
   const backup = await checkout.call('lastBackup', file);
   const root = readJson('replicated/roots/2.json').k256_pubkey;
   await observer.command(

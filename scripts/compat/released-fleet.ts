@@ -101,7 +101,8 @@ export async function tryFleetUpgrade(t: TestContext, { release, today }: Releas
   }).finally(() => Promise.all([oldHost.close(), newHost.close()]));
 }
 
-const hostOf = async (checkout: Checkout): Promise<Untyped> => new (await checkout.load('PracticeHost'))(resolve(FOLDER));
+const hostOf = async (checkout: Checkout): Promise<Untyped> =>
+  new (await checkout.load('PracticeHost'))(resolve(FOLDER));
 
 const keyOfGuest = async (): Promise<string> =>
   JSON.parse(await curl(`-f --unix-socket ${SOCKET} http://localhost/GetKey?path=a`)).key;

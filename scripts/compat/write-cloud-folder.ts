@@ -30,14 +30,24 @@ export async function writeCloudFolder(release: Checkout): Promise<void> {
     await shell('describe_kms kms-1 us-central1-a && deploy_kms kms-1');
     await withAgent(release, ports[8090], async (socket) => {
       const entries = await shell('verify_kms kms-1 >&2 && entries kms-1');
-      await takeRound(release, chain, 'register', `${entries.replaceAll('\n', ' ')} --safe ${CLOUD}/changes/kms-1.json`);
+      await takeRound(
+        release,
+        chain,
+        'register',
+        `${entries.replaceAll('\n', ' ')} --safe ${CLOUD}/changes/kms-1.json`,
+      );
       await withMachine(release, chain, { socket, adminPort: ports[8001] }, async (url) => {
         ports[12001] = Number(new URL(url).port);
         await shell(`dstack kms bootstrap kms-1.$DOMAIN:12001 --json > root.new && verify_root kms-1 root-0.json
           serve_kms kms-1 root-0.json && pin_root root-0.json && admin kms-1 dstack kms backup --output backup-0.json`);
       });
     });
-    await takeRound(release, chain, 'register', `--roots ${CLOUD}/root-0.json --evidence-url https://example.com/root-0.json --safe ${CLOUD}/changes/root-0.json`);
+    await takeRound(
+      release,
+      chain,
+      'register',
+      `--roots ${CLOUD}/root-0.json --evidence-url https://example.com/root-0.json --safe ${CLOUD}/changes/root-0.json`,
+    );
     await shell('describe_kms kms-2 us-central1-b');
     await writeWorkload(release, chain, shell);
   });
@@ -77,7 +87,11 @@ export A_KEY=key-a B_KEY=key-b C_KEY=key-c
     writeFileSync(`${BESIDE_CLOUD}/${name}.key`, `${identity}\n`);
     values[`<public key of ${name}>`] = await identityToRecipient(identity);
   }
-  for (const [name, ca] of Object.entries({ A: 'production-2/ca', B: 'production-2/spare-ca', C: 'replicated/roots/0' })) {
+  for (const [name, ca] of Object.entries({
+    A: 'production-2/ca',
+    B: 'production-2/spare-ca',
+    C: 'replicated/roots/0',
+  })) {
     values[`<provider ${name}>`] = `${name.toLowerCase()}.example.com`;
     values[`<root CAs of provider ${name}>`] = readFileSync(`${ca}.pem`, 'utf8').trim();
   }
@@ -155,7 +169,8 @@ async function withMachine(
   { socket, adminPort }: { readonly socket: string; readonly adminPort: number },
   work: (url: string) => Promise<void>,
 ): Promise<void> {
-  const { backup, admin, gcp_projects, handover } = (await release.call('loadConfigFile', `${CLOUD}/kms-1/kms.toml`)).core;
+  const { backup, admin, gcp_projects, handover } = (await release.call('loadConfigFile', `${CLOUD}/kms-1/kms.toml`))
+    .core;
   const core = {
     backup,
     gcp_projects,

@@ -12,10 +12,11 @@ const kmsFile = (contract: string, project: string, digest: string): string => `
     content: |
       [core]
       cert_dir = "/var/lib/kms/keys"
-      handover = "insecure-always"
+      admin.auth_token_hash = "${'ab'.repeat(32)}"
       gcp_projects = ["${project}"]
       image.cache_dir = "/var/lib/kms/cache"
       auth_api.type = "chain"
+      auth_api.insecure_allow_public_cas = true
       [core.auth_api.chain]
       rpc_urls = [${[...'abc'].map((name) => `{ url = "https://${name}.example.com/v3/{key}", key_env = "${name.toUpperCase()}_KEY" }`).join(', ')}]
       kms_contract = "${contract}"
@@ -111,7 +112,7 @@ describe('the simulated cloud', () => {
     await cloud.chain.finalize();
     await run(`curl -sS 'http://kms.example.com:8090/prpc/Info?json' >info.json &&
       dstack verify info.json --strict --compose shared/app-compose.json --os-image $IMAGE --gcp-project $PROJECT \\
-        --app-id $(jq -r .app_id app.json) --accept certificate-key --online --json | jq -e 'select(.accepted).claims.appInfo' >signed.json`);
+        --app-id $(sha256sum <shared/app-compose.json | head -c 40) --accept certificate-key --online --json | jq -e 'select(.accepted).claims.appInfo' >signed.json`);
     await govern(
       '--os-image $IMAGE --mr-aggregated $(jq -r .mrAggregated signed.json) --kms-device $(jq -r .deviceId signed.json)',
     );
@@ -121,7 +122,7 @@ describe('the simulated cloud', () => {
     await run('curl -fsk --retry 60 --retry-delay 1 --retry-all-errors https://kms.example.com:12001/ready');
     await cloud.stealKeys('kms', 'stolen');
     expect(await run('ls ~/stolen')).toContain('root-k256.key');
-    expect(await cloud.logOf('kms')).toContain('simulated-evidence');
+    expect(await cloud.logOf('kms')).toContain('insecure_allow_external_trust_anchors');
   });
 
   it('gives a workload its key once the chain allows that', async () => {

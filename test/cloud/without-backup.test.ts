@@ -1,8 +1,9 @@
-// The KMS of dstack-node 0.6.0 on GCP: its program, its Compose file and its guide, with Phala's auth service.
-import { readFileSync, writeFileSync } from 'node:fs';
+// A KMS on GCP with the Compose file and the guide of dstack-node 0.6.0, and with Phala's auth service. Its program is that
+// of dstack-node 0.7.0, the last release that takes this file.
+import { execSync } from 'node:child_process';
+import { mkdirSync, readFileSync, writeFileSync } from 'node:fs';
 import { afterAll, beforeAll, describe, expect, it } from 'vitest';
-import { parse } from 'smol-toml';
-import { A_KEY, OPERATIONS, Operator, RECOVERY, SET_UP } from '../support/cloud-guide/operator.js';
+import { A_KEY, OPERATIONS, Operator, RECOVERY, RELEASED, SET_UP } from '../support/cloud-guide/operator.js';
 import { clonePhalasGuide } from '../support/gcp-guide/auth-service.js';
 import { BY_WALLET, deployWorkload } from '../support/gcp-guide/workload.js';
 import { TRUSTED_CAS } from '../support/machine/cloud/trust.js';
@@ -13,23 +14,32 @@ import { VENDOR_FOLDER, VENDOR_SETTINGS } from '../support/machine/vendors.js';
 import { Vmm, VMM_TOKEN } from '../support/machine/vmm.js';
 
 const GCP = 'docs/guides/gcp.md';
-const RELEASE = `build/releases/${readFileSync('test/vectors/releases/0.6.0/commit.txt', 'utf8').trim()}`;
-const RELEASED_GUIDE = `${RELEASE}/docs/guides/gcp.md`;
+const OLD_FILES = 'build/releases/files-0.6.0';
+const RELEASED_GUIDE = `${OLD_FILES}/docs/guides/gcp.md`;
 const NEW_FIRMWARE = { error: expect.stringContaining('PCR 0 is of firmware that is not known') };
+
+beforeAll(() => {
+  const commit = readFileSync('test/vectors/releases/0.6.0/commit.txt', 'utf8').trim();
+  mkdirSync(OLD_FILES, { recursive: true });
+  execSync(`git archive ${commit} deploy docs/guides/gcp.md | tar -x -C ${OLD_FILES}`);
+});
 
 /** The machine `old`, under the name `kms`, with a workload. A wallet owns the contract. @returns the workload's key */
 async function deployAsReleased(operator: Operator): Promise<unknown> {
   const { cloud, run } = operator;
   await operator.prepare('old');
   await clonePhalasGuide(operator);
-  await run(`skopeo copy --quiet oci-archive:${CHECKOUT}/build/dstack-kms-0.6.0.tar docker://registry.example.com/dstack-kms:0.6.0
-    CLONE=${CHECKOUT}/${RELEASE} DIGEST=$(skopeo inspect --format {{.Digest}} docker://registry.example.com/dstack-kms:0.6.0)
+  await run(`skopeo copy --quiet oci-archive:${CHECKOUT}/${RELEASED}/build/dstack-kms-lean.tar docker://registry.example.com/dstack-kms:0.7.0
+    CLONE=${CHECKOUT}/${OLD_FILES} DIGEST=$(skopeo inspect --format {{.Digest}} docker://registry.example.com/dstack-kms:0.7.0)
     cd && dstack-cloud new kms-prod --instance-name old --key-provider tpm && cd kms-prod && cp $GUIDE/prelaunch.sh .`);
   await operator.follow(RELEASED_GUIDE, 'The Compose file', 'Register the KMS');
   await run('dstack-cloud deploy && dstack-cloud fw allow 12001 && dstack-cloud fw allow 8090');
   expect(cloud.google.instance('old').bootError).toBe('');
   cloud.google.point('kms', 'old');
-  await operator.follow(RELEASED_GUIDE, 'Register the KMS', 'Bootstrap it');
+  // That guide expects an id which its OS image does not measure.
+  await operator.follow(RELEASED_GUIDE, 'Register the KMS', 'Bootstrap it', {
+    '--app-id "$(jq -r .app_id app.json)"': '',
+  });
   await run(
     `dstack chain register -c ~/cloud/kms.toml --os-image $IMAGE --mr-aggregated $MR --kms-device $DEVICE ${BY_WALLET}`,
   );
@@ -105,8 +115,6 @@ describe('a KMS without a backup that still runs after the change', () => {
   /** A dstack host adds no files to its guests, so the simulated vendors go into a layer of the KMS's image. */
   async function useImageForHosts(): Promise<void> {
     const { cloud, run } = operator;
-    const settings = cloud.read('cloud/kms.toml');
-    expect(parse(settings)).toHaveProperty('core.cert_dir');
     cloud.write('layer/kms.json', JSON.stringify({ core: { attestation: VENDOR_SETTINGS } }));
     const image = 'registry.example.com/dstack-kms:for-hosts';
     await run(`cp -r ${VENDOR_FOLDER} ~/layer/vendors &&

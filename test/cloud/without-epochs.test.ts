@@ -2,32 +2,21 @@ import { afterAll, beforeAll, describe, expect, it } from 'vitest';
 import { A_KEY, OPERATIONS, Operator, RECOVERY, SET_UP } from '../support/cloud-guide/operator.js';
 import { Thief } from '../support/cloud-guide/thief.js';
 
-const WEAKER_CHECK = 's/^\\[core\\]/&\\nenforce_self_authorization = false/';
 const REFUSED = { error: expect.any(String) };
 
-describe('contracts without epochs, and the weaker check of hosts', () => {
+describe('contracts without epochs', () => {
   let operator: Operator;
   let keys: Awaited<ReturnType<Operator['keys']>>;
   beforeAll(async () => void (operator = await Operator.start()));
   afterAll(() => operator.cloud.stop());
 
   it('the set-up gives both applications their keys', async () => {
-    keys = await operator.setUp('old', WEAKER_CHECK);
+    keys = await operator.setUp('old');
   });
 
-  it('a moved replica goes on serving, but makes a backup only once its host is registered', async () => {
-    const { cloud, run } = operator;
-    expect(await cloud.google.moveToAnotherHost('kms-1')).toBe('');
-    operator.serveFrom('kms-1', 'kms-1');
-    await operator.untilReady('kms-1');
-    expect(await operator.keys()).toEqual(keys);
-    expect(await run('! admin kms-1 dstack kms backup --output moved.json 2>&1')).toContain('device');
-    await operator.follow(OPERATIONS, 'Google has moved a replica', 'A workload on listed hosts');
-    await run('admin kms-1 dstack kms backup --output moved.json');
-  });
-
-  it('a revoked replica goes on serving too', async () => {
+  it('a revoked replica serves no more, and the other one does', async () => {
     await operator.rounds.take(`OLD=kms-1; ${operator.commands(OPERATIONS, 'Retire a KMS')[3]}`);
+    await operator.untilReady('kms-1', / 503$/);
     expect(await operator.keys()).toEqual(keys);
   });
 

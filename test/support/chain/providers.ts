@@ -10,7 +10,12 @@ export function metered(node: Behaviour, plan: { credits: number }): Behaviour {
 }
 
 /** Serves `limit` requests in each period. @param refusal what the others get */
-export function rateLimited(node: Behaviour, limit: number, periodMs: number, refusal: Awaited<ReturnType<Behaviour>>): Behaviour {
+export function rateLimited(
+  node: Behaviour,
+  limit: number,
+  periodMs: number,
+  refusal: Awaited<ReturnType<Behaviour>>,
+): Behaviour {
   let [until, served] = [0, 0];
   return async (request) => {
     if (performance.now() >= until) [until, served] = [performance.now() + periodMs, 0];

@@ -1,9 +1,11 @@
 // The reader of docs/guides/cloud.md and its sequels. It runs their commands, and does what their prose asks for.
+import { readFileSync } from 'node:fs';
 import { generateX25519Identity, identityToRecipient } from 'age-encryption';
 import { expect } from 'vitest';
 import type { ContractGeneration } from '../../../src/cli/dev/chain/development-chain.js';
 import { Cloud } from '../machine/cloud/cloud.js';
 import { CHECKOUT } from '../machine/laptop.js';
+import type { OsImageName } from '../machine/os-images.js';
 import type { Terminal } from '../machine/terminal.js';
 import { VENDOR_OPTIONS } from '../machine/vendors.js';
 import { blocksOf, examplesOf, patternOf } from '../page.js';
@@ -13,26 +15,44 @@ export const SET_UP = 'docs/guides/cloud.md';
 export const OPERATIONS = 'docs/guides/cloud-operations.md';
 export const RECOVERY = 'docs/guides/cloud-recovery.md';
 
+/** The folder of dstack-node 0.7.0, which `npm run test:cloud` builds. */
+export const RELEASED = `build/releases/${readFileSync('test/vectors/releases/0.7.0/commit.txt', 'utf8').trim()}`;
+
 export const A_KEY = { key: expect.stringMatching(/^[0-9a-f]{64}$/) };
+const GUIDE_IMAGE = 'dstack-cloud-0.6.0';
 const HOLDERS = ['security', 'operations', 'escrow'];
 
 /** Words of a page, with what the reader puts in their place. */
 type Own = Readonly<Record<string, string>>;
 
+interface Choices {
+  /** The folder of the release whose guide, files and programs make the set-up; by default this checkout. */
+  readonly release?: string;
+  /** In place of the OS image that the guide names. */
+  readonly image?: OsImageName;
+}
+
 export class Operator {
   readonly cloud: Cloud;
   readonly run: Terminal['run'];
   readonly rounds: Rounds;
+  readonly #guide: string;
+  readonly #image: OsImageName;
 
-  private constructor(cloud: Cloud, { run }: Terminal) {
+  private constructor(cloud: Cloud, { run }: Terminal, { release = '.', image = GUIDE_IMAGE }: Choices) {
+    this.#guide = `${release}/${SET_UP}`;
+    this.#image = image;
     this.cloud = cloud;
     this.run = run;
     this.rounds = new Rounds(cloud, run);
   }
 
-  static async start(): Promise<Operator> {
+  static async start(choices: Choices = {}): Promise<Operator> {
     const cloud = await Cloud.start();
-    return new Operator(cloud, await cloud.terminal(CHECKOUT));
+    const terminal = await cloud.terminal(CHECKOUT);
+    if (choices.release !== undefined)
+      await terminal.run(`cd ${choices.release} && export LAPTOP_DSTACK=$PWD/bin/dstack.mjs`);
+    return new Operator(cloud, terminal, choices);
   }
 
   /** The commands of a page from one heading up to another, or to its end. */
@@ -76,12 +96,13 @@ export class Operator {
     const services = { kms_urls: ['https://kms-a.example.com:12001', 'https://kms-b.example.com:12001'] };
     const settings = { image_search_paths: ['~/images'], gcp: { project: 'ours' }, services };
     cloud.write('.config/dstack-cloud/config.json', JSON.stringify(settings));
-    await run('dstack-cloud pull dstack-cloud-0.6.0');
+    await run(`dstack-cloud pull ${this.#image}`);
     const { PROJECT = '', CHAIN_ID = '', ...variables } = cloud.variables;
-    await this.follow(SET_UP, '1. Prepare the workstation', '2. Create the contracts', {
+    await this.follow(this.#guide, '1. Prepare the workstation', '2. Create the contracts', {
       '<address of the workstation>': cloud.laptop.address,
       '<project number>': PROJECT,
-      '<hash of the OS image>': await run('cat ~/images/dstack-cloud-0.6.0/auth_hash.txt'),
+      '<hash of the OS image>': await run(`cat ~/images/${this.#image}/auth_hash.txt`),
+      [GUIDE_IMAGE]: this.#image,
       'sha256:<digest>': '$(skopeo inspect --format {{.Digest}} docker://registry.example.com/dstack-kms:1-lean)',
       ...Object.fromEntries([...'ABC'].map((name) => [`<API key of provider ${name}>`, `${variables[`${name}_KEY`]}`])),
     });
@@ -99,17 +120,17 @@ export class Operator {
     this.editSettings(values);
     await run(`sed -i '${edit}' kms.toml`);
     await this.useNewContract(generation);
-    await this.follow(SET_UP, "3. Settle the KMS's settings", '4. Give the contract to the signers');
+    await this.follow(this.#guide, "3. Settle the KMS's settings", '4. Give the contract to the signers');
   }
 
   /** The whole set-up. @returns the keys of the two applications */
   async setUp(generation: ContractGeneration, edit?: string): Promise<{ web: unknown; signer: unknown }> {
     await this.prepare(generation, edit);
-    await this.follow(SET_UP, '4. Give the contract to the signers', '8. Create the applications');
+    await this.follow(this.#guide, '4. Give the contract to the signers', '8. Create the applications');
     this.serveFrom('kms-1', 'kms-2');
     await this.run(`dstack relay --allow kms-a.example.com:12001 --allow kms-b.example.com:12001 &>relay.log &
       until grep -qs . relay.log; do sleep 0.1; done`);
-    await this.follow(SET_UP, '8. Create the applications', 'From here on');
+    await this.follow(this.#guide, '8. Create the applications', 'From here on');
     const keys = await this.keys();
     expect(keys).toEqual({ web: A_KEY, signer: A_KEY });
     expect(keys.web).not.toEqual(keys.signer);

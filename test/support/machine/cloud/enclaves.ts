@@ -5,6 +5,7 @@ import { CHECKOUT } from '../laptop.js';
 import type { Machine } from '../machine.js';
 import { VENDOR_FOLDER, VENDOR_SETTINGS } from '../vendors.js';
 import { type EnclaveImage, extended, measurementsOf } from './laptop/eif.js';
+import { acceptingSimulation } from './trust.js';
 
 export interface NewEnclave {
   readonly name: string;
@@ -115,6 +116,8 @@ export class Enclaves {
     const zeros = '00'.repeat(48);
     const measured = isDebug ? [zeros, zeros, zeros] : Object.values(measurementsOf(image));
     const pcrs = [...measured, zeros, extended(Buffer.from(PARENT_INSTANCE_ID))];
+    const read = `docker run --rm --network none --user 0 --entrypoint cat ${quoted(image.tag)} /etc/dstack/dstack.toml`;
+    const accepted = acceptingSimulation((await this.#laptop.attempt(read)).stdout, 'default.core');
     const mounts = {
       '/dev/nsm': `/run/${id}/devices/nsm`,
       '/etc/dstack/dstack.json': `/run/${id}/dstack.json:ro`,
@@ -130,7 +133,7 @@ export class Enclaves {
     const programs = `${CHECKOUT}/test/support/machine`;
     await this.#laptop.run(
       `mkdir -p /run/${id}/devices && cd /run/${id}
-      echo ${quoted(JSON.stringify({ default: { core: { ...VENDOR_SETTINGS } } }))} >dstack.json
+      echo ${quoted(JSON.stringify({ default: { core: { ...VENDOR_SETTINGS, ...accepted } } }))} >dstack.json
       exec 3<>/dev/fuse
       mount --internal-only -t fuse -o fd=3,rootmode=40000,user_id=0,group_id=0 nsm devices
       setsid node --import ${programs}/guest/resolve.ts ${programs}/cloud/laptop/nsm.ts ${pcrs.join(' ')} &>nsm.log </dev/null &

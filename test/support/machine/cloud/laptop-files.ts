@@ -46,8 +46,9 @@ export function laptopAdditions(cas: PublicCas, vsockFolder: string): Required<A
       '/usr/local/bin/safe-import': program('simulate', 'safe-import'),
       '/usr/local/bin/pass-delay': program('simulate', 'pass-delay'),
       '/usr/local/bin/cast': rewording('/usr/bin/cast', { '--ledger': `--private-key ${WALLET.key}` }),
+      // LAPTOP_DSTACK names the command of another release.
       '/usr/local/bin/dstack': rewording(
-        '/usr/bin/dstack',
+        '"${LAPTOP_DSTACK:-/usr/bin/dstack}"',
         { '--online': VENDOR_OPTIONS, '--strict': '--strict --accept simulated' },
         `export NODE_EXTRA_CA_CERTS=\${NODE_EXTRA_CA_CERTS-${TRUSTED_CAS}}
 if [ "$1" = relay ]; then export LD_PRELOAD=${VSOCK.shim} SHIM_LISTEN=${VSOCK.sockets}; fi`,

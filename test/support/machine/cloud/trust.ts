@@ -38,6 +38,12 @@ export const settingOf = (toml: string, key: string): unknown =>
     key,
   );
 
+/** The strict profile of a released program takes simulated evidence only by name. A later file replaces a list whole. */
+export function acceptingSimulation(toml: string, table: string): { readonly accept?: readonly unknown[] } {
+  if (settingOf(toml, `${table}.profile`) === undefined) return {};
+  return { accept: [settingOf(toml, `${table}.accept`) ?? [], 'simulated-evidence'].flat() };
+}
+
 /** Files of a guest that add the simulated vendors and the public CAs to its KMS. The image stays as it was published. */
 export function kmsTrustFiles(composeFile: string): Readonly<Record<string, string>> {
   const kms = kmsIn(composeFile);
@@ -47,7 +53,7 @@ export function kmsTrustFiles(composeFile: string): Readonly<Record<string, stri
     environment: { NODE_EXTRA_CA_CERTS: TRUSTED_CAS },
   };
   return {
-    [KMS_LAYER]: JSON.stringify({ core: { attestation: VENDOR_SETTINGS } }),
+    [KMS_LAYER]: JSON.stringify({ core: { ...acceptingSimulation(kms.toml, 'core'), attestation: VENDOR_SETTINGS } }),
     '/opt/test/compose.json': JSON.stringify({ services: { [kms.service]: service } }),
   };
 }
