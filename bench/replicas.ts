@@ -3,6 +3,8 @@ import { closeSync, openSync, readFileSync, writeFileSync } from 'node:fs';
 import { join } from 'node:path';
 import { setTimeout as delay } from 'node:timers/promises';
 import { parse, stringify } from 'smol-toml';
+import { Admin } from '../gen/dstack/kms/v1/admin_pb.js';
+import { createAdminCall } from '../src/cli/shared/admin/admin-client.js';
 import { answered, ok } from '../src/cli/dev/responses.js';
 import { bringUp, type RunningSystem } from '../src/cli/dev/bring-up.js';
 import { type DstackProcess, startDstack } from '../src/cli/dev/child.js';
@@ -39,6 +41,8 @@ export async function benchFleet(workspace: Workspace, { clients, seconds }: Fle
   const log = openSync(join(workspace.directory, 'log'), 'w');
   const running = await bringUp(workspace, () => undefined, log);
   const { kmsUrl, kmsCa } = running.system;
+  const admin = createAdminCall({ config: workspace.paths.kmsConfig, address: null });
+  await admin(Admin.method.setHandoverWindow, { seconds: 600 });
   const killed = new KilledKms(await replicaConfig(workspace, running), kmsCa, log);
   try {
     await killed.start();

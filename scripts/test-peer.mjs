@@ -55,6 +55,7 @@ const core = {
   ...given.core,
   cert_dir: join(folder, 'keys'),
   persist: true,
+  handover: peerHasKeys ? 'off' : 'insecure-always',
   join: peerHasKeys ? [peer.origin] : [],
   expected_root: peerHasKeys ? (await metaOf(peer.origin)).k256_pubkey : null,
   onboard: { ...given.core?.onboard, port, auto_bootstrap_domain: domain },

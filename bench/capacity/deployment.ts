@@ -127,6 +127,7 @@ function settingsText({ workspace, root, pccsUrl }: Site, { keys, port, ports, p
       core: {
         ...(port === ports[0] ? { onboard: { port } } : joining),
         cert_dir: keys,
+        handover: 'insecure-always',
         expected_root: root.k256Pubkey,
         audit: { peers },
         auth_api: { type: 'webhook', webhook: { url: `http://${HOST}:${policyPort}` } },

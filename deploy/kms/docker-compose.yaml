@@ -8,13 +8,10 @@ x-configuration: &configuration |
   cert_dir = "/var/lib/kms/keys"
   # Otherwise Google's vTPM could vouch for any application. To serve applications on GCP, see docs/guides/gcp.md.
   gcp_tdx_key_release = false
-  # Another KMS gets the root keys only after `dstack kms handover`.
-  handover = "window"
   # Older records are deleted, so save them before that. The disk must hold the others (docs/performance.md).
   audit.retention_days = 400
-  # Applications get no certificate for these names. List all other KMSs, also those that you plan.
+  # Applications get no certificate for these names. List the KMSs that `join` does not name, also those that you plan.
   reserved_names = ["<DNS name of another KMS>"]
-  attestation.collateral_cache_dir = "/var/lib/kms/cache/collateral"
   # The first KMS has none of the next three settings: it waits for Onboard.Bootstrap. Every other gets its keys by them.
   expected_root = "<root public key>"
   join = ["https://<another KMS>"]
@@ -22,12 +19,8 @@ x-configuration: &configuration |
   # For the Onboard page in a browser.
   onboard.allowed_hosts = ["<DNS name of this KMS>"]
 
-  # A guest has no shell, so backups, rotations and the audit log need this port. The host can read this file.
-  [core.admin]
-  enabled = true
-  address = "0.0.0.0"
-  auth_token_hash = "<SHA-256 of the admin token>"
-  tls = {}
+  # Opens port 8001 for handovers, backups, rotations and the audit log. Keep the token like a backup.
+  admin.auth_token_hash = "<SHA-256 of the admin token>"
 
   # Any two of these people together can restore the root keys (docs/guides/backup.md).
   [core.backup]
@@ -39,7 +32,6 @@ x-configuration: &configuration |
   ]
 
   [core.auth_api]
-  type = "webhook"
   # Says which applications and which KMSs get keys. It cannot stand in this file: it lists the measurement of this
   # KMS, which covers this file.
   webhook.url = "https://<policy service>"
@@ -55,7 +47,7 @@ x-configuration: &configuration |
 
 services:
   kms:
-    # Of dstack-node 0.6 or later: an earlier one refuses the configuration above.
+    # Of dstack-node 0.8 or later: an earlier one has unsafe defaults.
     # By digest: a tag can be moved to another image after the measurement was registered.
     image: <registry>/dstack-kms@sha256:<digest>
     restart: always

@@ -51,7 +51,7 @@ async function startKms(): Promise<ListenAddress | null> {
   writeFileSync(paths.policy, JSON.stringify({ gatewayAppId: 'any', osImages: [], apps: {} }));
   const change =
     kind === 'tls'
-      ? { core: { enforce_self_authorization: false, onboard: { auto_bootstrap_domain: 'localhost' } } }
+      ? { core: { insecure_skip_self_authorization: true, onboard: { auto_bootstrap_domain: 'localhost' } } }
       : {};
   const app = createKmsApp(parseKmsConfig(mergeDocuments(loadConfigFile(paths.kmsConfig), change), 'fuzzer'), { log });
   await app.start();

@@ -133,7 +133,7 @@ export const SCORED_AREAS: Readonly<Record<string, Area>> = {
     tests: ['test/{verifier,cli}/collateral/revocations.test.ts'],
   },
   'safe settings': {
-    sources: ['src/**/config/{weak-choices,unsafe-settings}.ts'],
+    sources: ['src/**/config/{weak-choices,unsafe-settings,debugging,sockets-config}.ts'],
     tests: ['test/app/safe-settings.test.ts'],
   },
 };

@@ -30,7 +30,12 @@ export const page: Page = {
       'audit log': { under: 'core', keys: ['audit'] },
       policy: {
         under: 'core',
-        keys: ['auth_api', 'enforce_self_authorization', 'require_session_binding', 'insecure_keys_without_proof'],
+        keys: [
+          'auth_api',
+          'insecure_skip_self_authorization',
+          'require_session_binding',
+          'insecure_keys_without_proof',
+        ],
       },
       chain: { under: 'core.auth_api', keys: ['chain'] },
       platforms: {
@@ -51,6 +56,7 @@ export const page: Page = {
       upstream: {
         keys: [
           'rpc.tls',
+          'core.enforce_self_authorization',
           'core.admin.tls.mutual',
           'core.read_only.tls.mutual',
           'core.onboard.tls',
@@ -59,6 +65,7 @@ export const page: Page = {
       },
     },
     defaults: {
+      'core.attestation.collateral_cache_dir': '`collateral` in `keyring_dir`, else in `cert_dir`',
       'core.attestation.urls.pccs': PCCS,
       'core.attestation.urls.amd_kds': AMD_KDS,
       'core.evidence_queue.max_callers_per_peer': CALLERS_PER_PEER,

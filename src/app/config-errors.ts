@@ -23,8 +23,6 @@ export function kmsConfigErrors(config: KmsConfig, document: ConfigDocument): re
     ),
     ...refused('core.reserved_names', config.reservedNames, readCertificateName),
     ...refused('core.attestation.urls.pccs', config.attestation.pccsUrls, checkHttpUrl),
-    ...needs('file.path', 'core.auth_api', 'type', 'file'),
-    ...needs('chain.kms_contract', 'core.auth_api', 'type', 'chain'),
     ...needs('seed_file', 'core.evidence', 'source', 'development'),
   ];
   return [...document.errors, ...found.map(foldListeners(document.value, sourceOf(document)).asWritten)];

@@ -4,7 +4,11 @@ import { parseTarget } from './request-target.js';
 
 export interface Gate {
   /** `busy` for credentials that were not checked. */
-  readonly isAdministrator: (headers: IncomingHttpHeaders, connection: Connection) => Promise<boolean | 'busy'>;
+  readonly isAdministrator: (
+    headers: IncomingHttpHeaders,
+    connection: Connection,
+    path: string,
+  ) => Promise<boolean | 'busy'>;
   /** Requests with exactly this path and query need no credential. */
   readonly openTarget?: string | undefined;
   /** Called for a request without valid credentials. */
@@ -24,7 +28,7 @@ export function administratorsOnly(
   const serve = async (...[request, response, connection]: Parameters<RequestHandler>): Promise<void> => {
     const { path, query } = parseTarget(request.url ?? '');
     const isOpen = `${path}?${query}` === openTarget;
-    const admitted = isOpen || (await isAdministrator(request.headers, connection).catch(() => false));
+    const admitted = isOpen || (await isAdministrator(request.headers, connection, path).catch(() => false));
     if (admitted === true) {
       handler(request, response, connection);
       return;

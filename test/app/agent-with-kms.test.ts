@@ -20,6 +20,7 @@ import { bytes } from '../support/agent-fixture.js';
 import { type AgentDirectory, createAgentDirectory, SEED } from '../support/agent-directory.js';
 import { portOf } from '../support/recorded-kms.js';
 import { createRootedKms } from '../support/kms/first-root.js';
+import { NAMED_ROOTS } from '../support/kms/completed-config.js';
 
 interface Instance {
   readonly files: AgentDirectory;
@@ -43,9 +44,10 @@ async function startKms(keys = 'keys'): Promise<KmsApp> {
       core: {
         cert_dir: join(directory, keys),
         onboard: { ...listen, auto_bootstrap_domain: 'localhost' },
-        enforce_self_authorization: false,
+        insecure_skip_self_authorization: true,
         image: { verify: false },
         auth_api: { type: 'dev' },
+        attestation: NAMED_ROOTS,
         evidence: { source: 'development', seed_file: join(directory, 'seed') },
       },
     },

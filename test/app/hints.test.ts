@@ -79,7 +79,7 @@ it("the agent's socket names the right path, in the caller's version of the API"
 
 it("the agent's other listeners send every kind of client to its socket", async () => {
   const limited = join(agentDirectory().path, 'limited.sock');
-  const sockets = [{ address: `unix:${limited}`, methods: ['evidence'] }];
+  const sockets = [{ address: `unix:${limited}`, methods: ['insecure-evidence'] }];
   const { directory, listeners } = await startAgent({}, { sockets });
   const address = listeners.external?.address;
   const baseUrl = `http://127.0.0.1:${address?.kind === 'tcp' ? address.port : 0}`;

@@ -32,7 +32,7 @@ const app = testApp('paths');
 async function agent(change: Record<string, unknown> = {}, overrides: AgentOverrides = {}) {
   const { path } = agentDirectory();
   const [host, limited] = [join(path, 'host.sock'), join(path, 'limited.sock')];
-  const sockets = [{ address: `unix:${limited}`, methods: ['evidence'] }];
+  const sockets = [{ address: `unix:${limited}`, methods: ['insecure-evidence'] }];
   const { directory, listeners } = await startAgent(
     {},
     { 'guest-api': { address: `unix:${host}` }, sockets, ...change },

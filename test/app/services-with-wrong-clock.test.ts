@@ -38,7 +38,7 @@ async function kms(now: number, url: string): Promise<{ isAccepted: boolean; rea
   const core = {
     attestation: { ...(workspace.core['attestation'] as object), ...places },
     auth_api: { type: 'dev' },
-    enforce_self_authorization: false,
+    insecure_skip_self_authorization: true,
     onboard: { address: '127.0.0.1', port: 0, auto_bootstrap_domain: 'localhost' },
   };
   const app = createRootedKms(configOf(workspace, core), { clock: () => now });

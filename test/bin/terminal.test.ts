@@ -44,7 +44,7 @@ function terminal(command: string) {
 async function kmsTerminal(settings: object) {
   const { directory, core } = createWorkspace();
   const rpc = { address: '127.0.0.1', port: await sparePort() };
-  const own = { auth_api: { type: 'dev' }, enforce_self_authorization: false, onboard: rpc, ...settings };
+  const own = { auth_api: { type: 'dev' }, insecure_skip_self_authorization: true, onboard: rpc, ...settings };
   writeFileSync(join(directory, 'kms.json'), JSON.stringify({ rpc, core: { ...core, ...own } }));
   return { directory, ...terminal(dstack('kms', '-c', join(directory, 'kms.json'))) };
 }

@@ -132,7 +132,7 @@ follows(['dstack doctor', 'dstack kms check'], '`config check` has left things o
 follows(['dstack kms status'], 'the policy refuses the KMS itself', async (advised) => {
   const kms = await Replica.bootstrap([APP]);
   kms.policy = JSON.stringify({ ...JSON.parse(kms.policy), osImages: [] });
-  kms.core['enforce_self_authorization'] = true;
+  kms.core['insecure_skip_self_authorization'] = false;
   await kms.start();
   expect(await checked(kms.workspace, kms.core)).toMatch(/failed +self-authorization/);
   const { config } = await site({ kmsUrls: [kms.url], compose: { key_provider_id: '' } });

@@ -31,6 +31,7 @@ import { expectNoConstant } from '../support/secret-conversions.js';
 import { ROOT_PEM, startTestKms, type TestKms } from '../support/test-kms.js';
 import { wrongTypes } from '../support/wrong-types.js';
 import { createRootedKms } from '../support/kms/first-root.js';
+import { NAMED_ROOTS } from '../support/kms/completed-config.js';
 
 const trustRoots = developmentRoots(bytes(SEED));
 const statements = createDevelopmentCollateral(createDevelopmentTdxPki(bytes(SEED)), {
@@ -52,9 +53,10 @@ beforeAll(async () => {
   const core = {
     cert_dir: join(directory, 'keys'),
     onboard: { ...listen, auto_bootstrap_domain: 'localhost' },
-    enforce_self_authorization: false,
+    insecure_skip_self_authorization: true,
     image: { verify: false },
     auth_api: { type: 'dev' },
+    attestation: NAMED_ROOTS,
     evidence: { source: 'development', seed_file: join(directory, 'seed') },
   };
   kms = createRootedKms(parseKmsConfig({ rpc: listen, core }, 'test'), { roots: trustRoots, collateral });

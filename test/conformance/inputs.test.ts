@@ -112,7 +112,11 @@ function shell(command: string): Promise<Outcome> {
 async function outcomeOf({ run, policy, compose = '' }: Case): Promise<Outcome> {
   if (run !== undefined) return shell(run);
   if (policy !== undefined) {
-    const core = { enforce_self_authorization: false, auth_api: { type: 'file', file: { path: inputPath(policy) } } };
+    const core = {
+      handover: 'off',
+      insecure_skip_self_authorization: true,
+      auth_api: { type: 'file', file: { path: inputPath(policy) } },
+    };
     const { status, says } = await tryPolicy(parseKmsConfig({ core }, 'test'));
     return [status === 'failed' ? 1 : 0, says];
   }

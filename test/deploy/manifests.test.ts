@@ -20,7 +20,8 @@ function expectLoads(config: string, weakChoices: readonly string[], mayBeFirst 
 }
 
 describe('Kubernetes', () => {
-  test('the KMS takes the configuration', () => expectLoads(textOf('deploy/kms/kubernetes/kms.toml'), []));
+  test('the KMS takes the configuration', () =>
+    expectLoads(textOf('deploy/kms/kubernetes/kms.toml'), ['core.handover']));
 });
 
 describe('Compose', () => {

@@ -8,6 +8,7 @@ import { computeKmsMeasurement } from '../../src/cli/fleet/machines/simulated-me
 import { createWorkspace } from '../../src/cli/dev/workspace.js';
 import { mergeDocuments } from '../../src/lib/config/merge.js';
 import { startService } from '../support/bin/service.js';
+import { dotted } from '../support/documented-fleet.js';
 import { scratch } from '../support/native/addon.js';
 import { follow, type Shell } from '../support/page.js';
 import { simulatedVerdict } from '../support/simulated-verdict.js';
@@ -24,7 +25,7 @@ it('whoever follows the page has one root on KMSs that have joined, or come from
   const root = (): string => JSON.parse(read('bootstrap.json')).k256_pubkey;
   const workspace = createWorkspace(folder, { kms: 12_001, agent: 8090 }, Date.now() / 1000);
   const { mrAggregated, osImageHash } = await computeKmsMeasurement(workspace);
-  const simulator = parse(read('kms.toml'));
+  const { image, evidence, attestation } = parse(read('kms.toml'))['core'] as Record<string, object>;
   write('app-compose.json', 'dstack-node development KMS compose file');
   const holders = await Promise.all(
     ['alice', 'bob'].map(async (name) => {
@@ -32,22 +33,23 @@ it('whoever follows the page has one root on KMSs that have joined, or come from
       return { name, recipient: await identityToRecipient(read(`${name}.key`)) };
     }),
   );
+  const listed = holders.map(({ name, recipient }) => `{ name = "${name}", recipient = "${recipient}" }`);
+  const backup = `backup = { threshold = 2, holders = [${listed.join(', ')}] }`;
 
   const own: Record<string, string | (() => string)> = {
     ...simulatedVerdict(`${TRUST} --known-measurements images.json`),
     '<root public key>': root,
+    '<SHA-256 of the token>': 'ab'.repeat(32),
   };
   for (const name of ['kms-a', 'kms-b', 'kms-c']) {
     const [port, head] = [await sparePort(), `[core]\ncert_dir = "${name}"`];
-    own[head] = `rpc.port = ${port}\n${head}\nonboard.port = ${port}`;
+    const added = dotted({ onboard: { port }, admin: { address: '127.0.0.1', port: 0 }, image, evidence, attestation });
+    own[head] = `rpc.port = ${port}\n${head}\n${added}${backup}`;
     own[`${name}.example.com:8000`] = `localhost:${port}`;
     own[`${name}.example.com`] = 'localhost';
   }
   const before = async (command: string, shell: Shell): Promise<void> => {
-    if (command.startsWith('dstack kms check')) {
-      const backup = { core: { backup: { threshold: 2, holders } } };
-      write('kms.toml', stringify(mergeDocuments(mergeDocuments(simulator, parse(read('kms.toml'))), backup)));
-    } else if (command.includes('register-root')) {
+    if (command.includes('register-root')) {
       process.kill(Number(/\d+/.exec(read('kms-a/.lock'))?.[0]), 'SIGINT');
       await start('kms-a').logged(SERVING);
     } else if (command.includes('Onboard.Onboard')) {

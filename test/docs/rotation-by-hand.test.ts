@@ -16,7 +16,7 @@ const PAGE = 'docs/reference/rotation-by-hand.md';
 const APP = '44'.repeat(20);
 
 it('whoever follows the page rotates the root in a policy file, on a chain and after a leak', async () => {
-  const fleet = await documentedFleet('kms-a', { handover: 'window' });
+  const fleet = await documentedFleet('kms-a');
   const { folder } = fleet;
   const write = (name: string, value: object): void => writeFileSync(join(folder, name), JSON.stringify(value));
   const policy = JSON.parse(readFileSync(join(folder, 'policy.json'), 'utf8')) as { osImages: string[] };

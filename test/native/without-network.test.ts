@@ -19,6 +19,7 @@ import { clock, startAgent } from '../support/running-agent.js';
 import { startTestRelay, type TestRelay } from '../support/connect-relay.js';
 import { DSTACK } from '../support/bin/command.js';
 import { createRootedKms } from '../support/kms/first-root.js';
+import { NAMED_ROOTS } from '../support/kms/completed-config.js';
 
 // Enclaves have no network. Programs here run in a network namespace without any interface, not even loopback. What they
 // reach, they reach through the relay: over a unix socket, or over vsock, which a library imitates.
@@ -59,9 +60,10 @@ function kmsConfig(folder: string): Parameters<typeof createRootedKms>[0] {
   const core = {
     cert_dir: join(folder, 'keys'),
     onboard: { ...listen, auto_bootstrap_domain: 'localhost' },
-    enforce_self_authorization: false,
+    insecure_skip_self_authorization: true,
     image: { verify: false },
     auth_api: { type: 'dev' },
+    attestation: NAMED_ROOTS,
     evidence: { source: 'development', seed_file: join(folder, 'seed') },
   };
   return parseKmsConfig({ rpc: listen, core }, 'test');

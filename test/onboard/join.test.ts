@@ -4,13 +4,13 @@ import { join } from 'node:path';
 import { expect, it } from 'vitest';
 import { joinAnyKms } from '../../src/onboard/join.js';
 import { SILENT } from '../../src/lib/log/log.js';
-import { parseKmsConfig } from '../../src/kms/config/kms-config.js';
+import { completedConfig } from '../support/kms/completed-config.js';
 import { KmsClientError } from '../../src/lib/errors/kms-client-error.js';
 import type { JoinRequest, MadeKeys } from '../../src/onboard/onboarding.js';
 import { fakeTiming } from '../support/fake-timing.js';
 
 const URLS = ['https://a.example', 'https://b.example'];
-const config = parseKmsConfig(
+const config = completedConfig(
   {
     core: { join: URLS, expected_root: `02${'ab'.repeat(32)}`, onboard: { auto_bootstrap_domain: 'kms.example' } },
   },

@@ -7,7 +7,7 @@ import { Agent, request } from 'undici';
 import { expect, it, onTestFinished } from 'vitest';
 import { tryPolicy } from '../../src/cli/kms/check/policy.js';
 import { editPolicies } from '../../src/cli/policy/edit.js';
-import { parseKmsConfig } from '../../src/kms/config/kms-config.js';
+import { completedConfig } from '../support/kms/completed-config.js';
 import { concernsIn } from '../../src/kms/policy/webhook/service-concerns.js';
 import { hex } from '../../src/lib/encoding/hex.js';
 import { SILENT } from '../../src/lib/log/log.js';
@@ -92,7 +92,10 @@ it.each([
     const [app, workspace, tls] = [testApp('concerned'), replicaWorkspace(), await filesWith(lasting)];
     const { policy, url, service } = await serving({}, { policy: workspace.policyFile, tls });
     const set = (path: string[], value: unknown) => editPolicies([policy], (file) => file.set(path, value));
-    const core = { enforce_self_authorization: isEnforced, auth_api: { type: 'webhook', webhook: { url, calls } } };
+    const core = {
+      insecure_skip_self_authorization: !isEnforced,
+      auth_api: { type: 'webhook', webhook: { url, calls } },
+    };
     const kms = await Replica.onboarding([app], { workspace, core });
     await set(['kms', 'allowAnyDevice'], true);
     await editPolicies([policy], (file) => file.set([...file.apps(hex(app.appId)).flat(), 'allowAnyDevice'], true));
@@ -103,7 +106,7 @@ it.each([
     const shows = async (status: string, detail: RegExp, ofChecker: string): Promise<void> => {
       await expect.poll(check, SETTLED).toMatchObject({ status, detail: expect.stringMatching(detail) });
       expect(await kms.key(app)).toEqual(key);
-      expect(await tryPolicy(parseKmsConfig({ core }, 'test'))).toMatchObject({ status: ofChecker });
+      expect(await tryPolicy(completedConfig({ core }, 'test'))).toMatchObject({ status: ofChecker });
     };
     await expect.poll(check, SETTLED).toMatchObject({ status: 'ok' });
 

@@ -3,7 +3,7 @@ import { expect, it } from 'vitest';
 import { tryPolicy } from '../../src/cli/kms/check/policy.js';
 import { listPolicy } from '../../src/cli/policy/command.js';
 import { loadPolicyFile } from '../../src/cli/policy/edit.js';
-import { parseKmsConfig } from '../../src/kms/config/kms-config.js';
+import { completedConfig } from '../support/kms/completed-config.js';
 import { NOBODY } from '../../src/kms/policy/webhook/webhook-generation.js';
 import { serving, withApp } from '../support/served-policy.js';
 
@@ -14,8 +14,8 @@ const beside = (entry: object): object => ({
   apps: { ...SOUND.apps, [OTHER]: { composeHashes: [NOBODY.composeHash], ...entry } },
 });
 const strictCheck = (path: string) => {
-  const core = { enforce_self_authorization: false, auth_api: { type: 'file', file: { path } } };
-  return tryPolicy(parseKmsConfig({ core }, 'test'));
+  const core = { insecure_skip_self_authorization: true, auth_api: { type: 'file', file: { path } } };
+  return tryPolicy(completedConfig({ core }, 'test'));
 };
 
 /** The answers of a service that got the file while it ran, past its grace, and of one that started with it. */

@@ -3,7 +3,7 @@ import { join } from 'node:path';
 import { getCACertificates, setDefaultCACertificates } from 'node:tls';
 import { describe, expect, it, onTestFinished } from 'vitest';
 import { tryPolicy } from '../../src/cli/kms/check/policy.js';
-import { parseKmsConfig } from '../../src/kms/config/kms-config.js';
+import { completedConfig } from '../support/kms/completed-config.js';
 import { pinWarnings } from '../../src/kms/config/pinned-cas.js';
 import { probeWebhook } from '../../src/kms/policy/webhook/probe-webhook.js';
 import { hex } from '../../src/lib/encoding/hex.js';
@@ -66,7 +66,7 @@ it('a KMS releases nothing on the word of a public CA, and goes on under the spa
     writeFileSync(tls.cert, pem(issuedBy(issuer)));
     ({ service } = await serving(kms.policy, { policy, tls, port: Number(new URL(url).port) }));
   };
-  const checked = (settings: object) => tryPolicy(parseKmsConfig({ core: settings }, 'test'));
+  const checked = (settings: object) => tryPolicy(completedConfig({ core: settings }, 'test'));
 
   await restartUnder(PUBLIC);
   await expect(kms.key(app)).rejects.toThrow(/Failed to call/);
@@ -107,7 +107,7 @@ it('a KMS warns half a year before the last of its pins ends', () => {
 
 describe('the setting', () => {
   const parse = (ca: string, url = 'https://policy.example.com') =>
-    parseKmsConfig({ core: coreWith({ url, ca }) }, 'test').authApi;
+    completedConfig({ core: coreWith({ url, ca }) }, 'test').authApi;
 
   it('may have indentation, Windows line ends and remarks', () => {
     const text = `In use:\n${pem(OWN)}\n# The spare\n${pem(SPARE)}`.replaceAll('\n', '\r\n  ');

@@ -92,7 +92,7 @@ it("a caller who chooses the attested bytes gets the application's keys, and non
   const apps = { [info.app_id]: { composeHashes: [info.compose_hash], allowAnyDevice: true } };
   writeFileSync(workspace.policyFile, JSON.stringify({ osImages: [hex(IMAGE)], apps }));
   const onboard = { address: '127.0.0.1', port: 0, auto_bootstrap_domain: 'localhost' };
-  const kms = createRootedKms(configOf(workspace, { enforce_self_authorization: false, onboard }), { clock });
+  const kms = createRootedKms(configOf(workspace, { insecure_skip_self_authorization: true, onboard }), { clock });
   onTestFinished(() => kms.stop(500));
   await kms.start();
 

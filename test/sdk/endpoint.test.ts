@@ -168,7 +168,7 @@ describe.each(ENDPOINT_SDKS)('the attestation endpoint for %s', { timeout: 180_0
     }
   });
 
-  it.for(['challenge', 'evidence'])(
+  it.for(['challenge', 'insecure-evidence'])(
     'answers in the released form on a socket of the group %s',
     async (group, context) => {
       const socket = await limitedSocket(group);

@@ -25,7 +25,7 @@ export function everyPlatform({ directory }: Workspace): Record<string, unknown>
   const launches = [launchMeasurements(IMAGE), { measurement: hex(snpLaunchDigest(IMAGE)) }];
   writeFileSync(known, JSON.stringify({ [hex(IMAGE)]: launches }));
   return {
-    enforce_self_authorization: false,
+    insecure_skip_self_authorization: true,
     onboard: { address: '127.0.0.1', port: 0, auto_bootstrap_domain: 'localhost' },
     sev_snp_key_release: true,
     aws_nitro_tpm_key_release: true,

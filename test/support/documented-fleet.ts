@@ -67,6 +67,7 @@ export async function joinFleet(
   writeFileSync(join(folder, `${name}.toml`), `${own[`[core]\ncert_dir = "${name}"\n`]}${settings}`);
   const replica = startService(['kms', '--config', `${name}.toml`], { cwd: folder });
   await replica.logged('serving Onboard');
+  expect(await startService(['kms', 'handover', '--config', `${source}.toml`], { cwd: folder }).ended).toBe(0);
   const port = Number(String(own[`${name}.example.com:8000`]).split(':')[1]);
   const request = { source_url: `https://${own[`${source}.example.com:8000`]}`, domain: 'localhost' };
   expect(await post(port, 'Onboard', request)).toMatchObject({ status: 200 });

@@ -13,7 +13,7 @@ export interface FleetMember {
   readonly dnsName: string;
   readonly dstackSock: string;
   readonly tappdSock: string;
-  /** Sockets of the group of that name. That of `keys` has `evidence` too. */
+  /** Sockets of the group of that name. That of `keys` has `insecure-evidence` too. */
   readonly identitySock: string;
   readonly evidenceSock: string;
   readonly tokensSock: string;
@@ -89,7 +89,7 @@ export class IdentityFleet {
       default: { core },
       external: { enabled: false },
       'guest-api': { enabled: false },
-      sockets: [['identity'], ['evidence'], ['tokens'], ['keys', 'evidence']].map((methods) => ({
+      sockets: [['identity'], ['insecure-evidence'], ['tokens'], ['keys', 'insecure-evidence']].map((methods) => ({
         address: `unix:${at(`${methods[0]}.sock`)}`,
         methods,
       })),
@@ -107,7 +107,7 @@ export class IdentityFleet {
       dstackSock: files.dstackSock,
       tappdSock: files.tappdSock,
       identitySock: at('identity.sock'),
-      evidenceSock: at('evidence.sock'),
+      evidenceSock: at('insecure-evidence.sock'),
       tokensSock: at('tokens.sock'),
       keysSock: at('keys.sock'),
       tokenFile: at('aws/token'),

@@ -13,5 +13,5 @@ export function observedWorkspace(): Workspace {
   };
   writeFileSync(workspace.policyFile, JSON.stringify({ osImages: [IMAGE.toString('hex')], apps }));
   const onboard = { address: '127.0.0.1', port: 0, auto_bootstrap_domain: 'localhost' };
-  return { ...workspace, core: { ...workspace.core, enforce_self_authorization: false, onboard } };
+  return { ...workspace, core: { ...workspace.core, insecure_skip_self_authorization: true, onboard } };
 }

@@ -52,7 +52,7 @@ export const RECORDED_TRUST = {
 export function recordedCore(certDir: string, core: Record<string, unknown> = {}): Record<string, unknown> {
   return {
     cert_dir: certDir,
-    enforce_self_authorization: false,
+    insecure_skip_self_authorization: true,
     attest_rpc_cert: false,
     image: { verify: false },
     auth_api: { type: 'dev' },

@@ -38,7 +38,7 @@ test('the page of a KMS on hardware', async (context) => {
   const config = configOf(workspace, {
     evidence: {},
     attestation: { collateral_file: join(workspace.directory, 'collateral.json') },
-    enforce_self_authorization: false,
+    insecure_skip_self_authorization: true,
     onboard: ONBOARD,
   });
   kms = createKmsApp(config, { clock, evidence: machineOf(testApp('the KMS')), roots: developmentRoots(SEED) });

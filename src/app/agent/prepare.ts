@@ -42,7 +42,7 @@ import { externalAccess } from '../../guest-agent/provisioning/external-access.j
 import type { Log } from '../../lib/log/log.js';
 import { warnOfOldNode } from '../../http/listen/cleartext-http2.js';
 import { readCompose, readSysConfig } from '../../guest-agent/provisioning/machine-files.js';
-import { checkStart } from './start-checks.js';
+import { checkStart, unpinnedKmsWarning } from './start-checks.js';
 import { shutdownOf } from './shutdown.js';
 import { siteServices } from '../../guest-agent/provisioning/site-services.js';
 import { trustRoots } from '../../verifier/config/trust.js';
@@ -103,6 +103,8 @@ export async function prepare(
   if (refusals[0] !== undefined) throw refusals[0].error;
   if (pinMistake !== null) log.warn({}, `mistake in the configuration: ${pinMistake}`);
   logWeakChoices(agentWeakChoices(config), log);
+  const unpinned = unpinnedKmsWarning(config, compose);
+  if (unpinned !== null) log.warn({}, unpinned);
   const now = overrides.now ?? ((): number => performance.now());
   const metrics = new QuoteMetrics();
   const chosen =

@@ -10,6 +10,7 @@ import { messageChain } from '../../lib/errors/base.js';
 import { ConfigError } from '../../lib/errors/config-error.js';
 import { FormatError, tryRead } from '../../lib/errors/format-error.js';
 import { SILENT } from '../../lib/log/log.js';
+import { assertNotDebugged } from '../../verifier/config/debugging.js';
 import { trustRoots } from '../../verifier/config/trust.js';
 
 export interface StartInputs extends Omit<KeySourceInputs, 'compose'> {
@@ -41,6 +42,8 @@ export function checkStart({ config, compose, sys, runtimeEventLog, needsKeys }:
       found.refusals.push({ key, error });
     }
   };
+  if (!['development', 'fixture'].includes(config.core.platform))
+    step(null, () => assertNotDebugged(config.core.rootCa, process));
   step('default.core.root_ca', () => trustRoots(config.core.rootCa, SILENT, true));
   step('external.access', () => externalAccess(config, NO_SYS_CONFIG, SILENT));
   if (compose === null || !needsKeys) return found;
@@ -51,6 +54,13 @@ export function checkStart({ config, compose, sys, runtimeEventLog, needsKeys }:
     if (sys !== null) found.warnings.push(...unusableKmsUrls(kmsUrlsOf({ config, sys })));
   });
   return found;
+}
+
+/** Behind upstream's boot flow, a refusal would come too late: that has opened the disk with the keys already. */
+export function unpinnedKmsWarning({ core }: StartInputs['config'], compose: AppCompose): string | null {
+  if (compose.keyProvider !== 'kms' || compose.keyProviderId.length > 0 || core.provisioning.keyProviderId !== '')
+    return null;
+  return 'no KMS is pinned, so the host chooses which one the keys come from: set key_provider_id in the compose file';
 }
 
 /** null for no pin, and for one that can be the key of a root CA. */

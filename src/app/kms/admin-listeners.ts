@@ -34,6 +34,12 @@ import type { TlsIdentity } from '../../http/caller/tls-session.js';
 /** Every client that can connect is an administrator. */
 const SOCKET_MODE = 0o600;
 
+/**
+ * A hash does not show that its token is too short, and a measured one cannot be replaced. So such a token can still
+ * hand the root keys to a KMS that the policy lists, and nothing else.
+ */
+const HANDOVER_CALL = /^\/prpc\/(Admin\.)?(SetHandoverWindow|BindSession|GetKmsKey)$/;
+
 export interface AdminListeners extends Pick<Listener, 'stop'> {
   /** Opens the port that waits for the root keys. Returns it if it shares the certificate of the main listener. */
   openWithKeys(identity: TlsIdentity, callers: Partial<ListenOptions>): Promise<TlsListener | null>;
@@ -103,13 +109,17 @@ function guarded(config: AdminTcpConfig, handler: RequestHandler, log: Log): Req
   const tokens = { ...credentials, checkPassword: null };
   const limited = createGuessLimit();
   return administratorsOnly(handler, {
-    async isAdministrator(headers, { peer }) {
+    async isAdministrator(headers, { peer }, path) {
       // A long token never waits, so a guesser behind the same proxy locks out no administrator or replica that has one.
       if ((await isAdministrator(headers, tokens, MIN_TOKEN)) === true) return true;
       if ((headers.authorization ?? headers['x-admin-token']) === undefined) return false;
       return limited(rateLimitKey(peer), async () => {
+        if (HANDOVER_CALL.test(path)) return isAdministrator(headers, credentials);
         if ((await isAdministrator(headers, tokens)) === true)
-          log.warn({}, `the admin token is refused: use ${MIN_TOKEN} characters or more`);
+          log.warn(
+            {},
+            `the admin token has fewer than ${MIN_TOKEN} characters, so it can only hand the root keys over: let a KMS with a longer one join`,
+          );
         return isAdministrator(headers, credentials, MIN_TOKEN);
       });
     },

@@ -209,11 +209,11 @@ function dependencies(
   const domains = [config.onboard.autoBootstrapDomain, stored.rpcDomain ?? '', ...config.rpc.altNames];
   const shared = 'shareDomain' in config.evidence ? domains : [];
   // A relying party may trust the root CA for this host, and would take keys from whoever is certified for it.
-  const issuerHost = URL.parse(config.identity.issuer ?? '')?.hostname.replace(/^\[|\]$/g, '') ?? '';
+  const issuerHost = hostOf(config.identity.issuer ?? '');
+  const peers = [...config.join, ...config.audit.peers].map(hostOf);
   const reserved = new ReservedNames([
-    ...domains.filter((name) => !shared.includes(name)),
+    ...[...domains, issuerHost, ...peers].filter((name) => !shared.includes(name)),
     ...config.reservedNames,
-    ...(shared.includes(issuerHost) ? [] : [issuerHost]),
   ]);
   return {
     release: {
@@ -292,4 +292,8 @@ async function openReadOnlyListener(
     ? listenTls({ host, port }, own, own === null ? { ...options, identityFor } : options)
     : listenTcp({ host, port }, options));
   closeToo(() => listener.stop(1_000));
+}
+
+function hostOf(url: string): string {
+  return URL.parse(url)?.hostname.replace(/^\[|\]$/g, '') ?? '';
 }

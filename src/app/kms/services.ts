@@ -7,7 +7,7 @@ import type { ConfigNews } from '../../lib/config/config-files.js';
 import type { KmsConfig } from '../../kms/config/kms-config.js';
 import { unwritableFolders } from '../../kms/config/unwritable-folders.js';
 import { withActualAudit } from '../../kms/audit/directory.js';
-import { ConfigError } from '../../lib/errors/config-error.js';
+import { assertNotDebugged } from '../../verifier/config/debugging.js';
 import type { AdmissionRules } from '../../kms/admission/admit.js';
 import { KmsEndings, watchedCollateral } from '../../kms/endings/kms-endings.js';
 import { Handover } from '../../kms/release/handover.js';
@@ -117,13 +117,13 @@ export async function createKmsServices(config: KmsConfig, overrides: KmsOverrid
   const clock = overrides.clock ?? ((): number => Date.now() / 1000);
   const build = overrides.build ?? buildVersion();
   const environment = overrides.environment ?? {};
-  if (overrides.roots === undefined) assertDevelopmentApart(config);
+  assertNotDebugged(config.attestation.rootCa, process);
   const actual = await withActualAudit(config, log);
   logSettings(actual, log);
   for (const { setting, folder, problem } of await unwritableFolders(config))
     log.error({ directory: folder }, `${setting}: ${problem}`);
   logEnvironmentProxy(environment, log);
-  const servesRealMachines = config.authApi.type !== 'dev' || config.authApi.insecureAllowVendorRoots;
+  const servesRealMachines = config.authApi.type !== 'dev';
   const roots = overrides.roots ?? trustRoots(config.attestation.rootCa, log, servesRealMachines);
   const sources =
     overrides.collateral === undefined
@@ -223,25 +223,4 @@ export async function createKmsServices(config: KmsConfig, overrides: KmsOverrid
     keySource: createKmsKeySource({ ...config, evidence: queued, verifier, clock, random }),
     releaseMetrics: new KmsMetrics(),
   };
-}
-
-/**
- * Refuses a development policy together with vendor roots: it gives keys to every genuine machine, so real machines
- * must not verify. GCP machines also need the TDX root, and AMD's built-in roots are not trusted with it.
- * @throws ConfigError CONFIG_INVALID
- */
-export function assertDevelopmentApart({ authApi, attestation: { rootCa }, nitroTpmKeyRelease }: KmsConfig): void {
-  const trustsEc2 = nitroTpmKeyRelease && rootCa.awsNitroTpm === null;
-  if (
-    authApi.type !== 'dev' ||
-    authApi.insecureAllowVendorRoots ||
-    (rootCa.tdx !== null && rootCa.awsNitroEnclave !== null && !trustsEc2)
-  )
-    return;
-  const ways =
-    'replace core.attestation.root_ca.tdx and .aws_nitro_enclave (and the root of each platform whose key release is on), or set core.auth_api.dev.insecure_allow_vendor_roots = true';
-  throw new ConfigError(
-    'CONFIG_INVALID',
-    `core.auth_api.type = "dev" would give keys to every real machine there is: ${ways}`,
-  );
 }

@@ -1,7 +1,7 @@
 import { existsSync, statSync } from 'node:fs';
 import { dirname, resolve } from 'node:path';
 import { choosePlatform } from '../../app/agent/choose-platform.js';
-import { checkStart } from '../../app/agent/start-checks.js';
+import { checkStart, unpinnedKmsWarning } from '../../app/agent/start-checks.js';
 import { RUNTIME_EVENT_PATHS } from '../../attester/runtime-events.js';
 import { type AgentConfig, DEFAULT_CONFIG_FILES, parseAgentConfig } from '../../guest-agent/config/agent-config.js';
 import { type ConfigDocument, readConfigFiles, sourceOf } from '../../lib/config/config-files.js';
@@ -62,6 +62,8 @@ export async function rehearseAgent(config: AgentConfig, document: ConfigDocumen
   const start = checkStart({ config, compose, sys, runtimeEventLog: RUNTIME_EVENT_PATHS.log, needsKeys: true });
   for (const { key, error } of start.refusals) rehearsal.refuse(key, error);
   rehearsal.notes.push(...start.warnings.map((text) => `warning: ${text}`));
+  const unpinned = compose === null ? null : unpinnedKmsWarning(config, compose);
+  if (unpinned !== null) rehearsal.notes.push(`warning: ${unpinned}`);
   rehearsal.pinMistake = start.pinMistake;
   if (compose !== null && sys !== null && (core.platform === 'development' || core.platform === 'fixture'))
     await rehearsal.step('default.core.simulator', () =>

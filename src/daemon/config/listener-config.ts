@@ -1,5 +1,6 @@
 import { isIP } from 'node:net';
 import { z } from 'zod';
+import { isLoopback } from '../../lib/encoding/loopback.js';
 import { readPath } from '../../lib/files/path.js';
 
 /** Where a listener binds (notes/guest-agent.md section 2). */
@@ -65,4 +66,30 @@ export function listenerSchema<T extends z.ZodRawShape>(more: T) {
     reuse: z.boolean().optional(),
     ...more,
   });
+}
+
+/** The key of a listener that serves the application's own API. */
+export const networkKeys = {
+  /**
+   * Allow vsock, or an IP address beyond loopback. Whoever reaches that address can call the listener's methods, and
+   * so may get the application's keys. A socket with only `metrics` needs no such setting.
+   */
+  insecure_allow_network: z.boolean().default(false),
+};
+
+export const isLocal = (address: BindAddress): boolean =>
+  address.kind === 'unix' || (address.kind === 'tcp' && isLoopback(address.host));
+
+export function checkLocal(
+  raw: {
+    readonly enabled?: boolean;
+    readonly address?: BindAddress | undefined;
+    readonly insecure_allow_network: boolean;
+  },
+  context: z.RefinementCtx,
+): void {
+  if (raw.enabled === false || raw.address === undefined || isLocal(raw.address) || raw.insecure_allow_network) return;
+  const message =
+    'lets the network or the host call the agent as the application: use a unix socket or loopback, or set insecure_allow_network = true in this table';
+  context.addIssue({ code: 'custom', path: ['address'], message });
 }

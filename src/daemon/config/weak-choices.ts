@@ -1,8 +1,8 @@
 import type { Log } from '../../lib/log/log.js';
 
 /** The settings that apply, from a table of each setting and whether it does. */
-export function chosen(settings: Readonly<Record<string, boolean>>): string[] {
-  return Object.entries(settings).flatMap(([setting, applies]) => (applies ? [setting] : []));
+export function chosen<Name extends string>(settings: Readonly<Record<Name, boolean>>): Name[] {
+  return (Object.keys(settings) as Name[]).filter((name) => settings[name]);
 }
 
 export const acceptsOutdated = (statuses: readonly string[]): boolean =>

@@ -11,7 +11,13 @@ import {
   withTrustedProxies,
 } from '../../daemon/config/proxy-protocol-config.js';
 import { agentIdentityTable } from '../../daemon/config/identity-config.js';
-import { type ListenerConfig, listenerSchema, parseBindAddress } from '../../daemon/config/listener-config.js';
+import {
+  checkLocal,
+  type ListenerConfig,
+  listenerSchema,
+  networkKeys,
+  parseBindAddress,
+} from '../../daemon/config/listener-config.js';
 import { parseConfig } from '../../lib/config/load-file.js';
 import { readLogLevel } from '../../daemon/config/log-level.js';
 import { parseProxyAddress, type ProxyAddress } from '../../lib/config/proxy-address.js';
@@ -159,9 +165,12 @@ const schema = z.strictObject({
   internal: listenerSchema({
     /** The default encoding of `GET /GetQuote`. Upstream uses `hex`, and so does our agent for OS images. */
     get_quote_encoding: z.enum(['base64', 'hex']).default('base64'),
-  }).prefault({}),
+    ...networkKeys,
+  })
+    .superRefine(checkLocal)
+    .prefault({}),
   /** The socket of the legacy API, Tappd. */
-  'internal-v0': listenerSchema({}).prefault({}),
+  'internal-v0': listenerSchema(networkKeys).superRefine(checkLocal).prefault({}),
   /** The [public listener](docs/reference/agent-configuration.md#public-listener). */
   external: listenerSchema({
     /**
@@ -220,8 +229,8 @@ const checkedSchema = schema.superRefine((value, context) => {
 });
 
 /**
- * Read before the file named on the command line, first to last; later files win key by key (notes/guest-agent.md section
- * 2).
+ * Read first to last; later files win key by key (notes/guest-agent.md section 2). A file on the command line takes the
+ * place of those in the working directory.
  */
 export const DEFAULT_CONFIG_FILES = [
   // Settings that a folder for OS images comes with; elsewhere there is no such file.

@@ -1,8 +1,15 @@
 import { z } from 'zod';
-import { bindAddress, port, socketMode } from '../../daemon/config/listener-config.js';
+import { bindAddress, checkLocal, networkKeys, port, socketMode } from '../../daemon/config/listener-config.js';
 import { GUEST_METHODS, SOCKET_GROUPS } from '../handlers/socket-groups.js';
 
 export type LimitedSocket = z.infer<typeof socketsList>[number];
+
+const EVIDENCE_STEP = 'name the group "challenge", or "insecure-evidence" for report data of its own';
+
+const methodOrGroup = z
+  .string()
+  .refine((name) => name !== 'evidence', `the group "evidence" no longer exists, so ${EVIDENCE_STEP}`)
+  .pipe(z.enum([...SOCKET_GROUPS.keys(), ...GUEST_METHODS]));
 
 /** `[[sockets]]` of the agent: sockets of applications that serve some methods only. */
 export const socketsList = z
@@ -16,14 +23,22 @@ export const socketsList = z
         /** The permissions of a unix socket, as octal text. */
         mode: socketMode.prefault('0777'),
         /** Groups of methods, or single methods of either API version. */
-        methods: z.array(z.enum([...SOCKET_GROUPS.keys(), ...GUEST_METHODS])).min(1),
+        methods: z.array(methodOrGroup).min(1),
+        ...networkKeys,
+      })
+      .superRefine((raw, context) => {
+        if (servesApplication(raw.methods)) checkLocal(raw, context);
+      })
+      .refine(({ methods }) => methods.includes('insecure-evidence') || !attestsWithoutKeys(unrestrictedOf(methods)), {
+        path: ['methods'],
+        error: `a container without keys would choose what this machine vouches for: ${EVIDENCE_STEP}`,
       })
       .transform(
-        ({ methods, ...socket }) =>
+        ({ methods, insecure_allow_network: _network, ...socket }) =>
           ({
             ...socket,
             methods: expanded(methods),
-            unrestricted: expanded(methods.filter((name) => name !== 'challenge')),
+            unrestricted: unrestrictedOf(methods),
           }) as const,
       ),
   )
@@ -32,4 +47,18 @@ export const socketsList = z
 
 function expanded(names: readonly string[]): ReadonlySet<string> {
   return new Set(names.flatMap((name) => SOCKET_GROUPS.get(name) ?? [name]));
+}
+
+function unrestrictedOf(names: readonly string[]): ReadonlySet<string> {
+  return expanded(names.filter((name) => name !== 'challenge'));
+}
+
+/** Beside a KMS, the callers of such a socket can pass a root of their own off as that KMS's. */
+export function attestsWithoutKeys(unrestricted: ReadonlySet<string>): boolean {
+  return !unrestricted.has('GetKey') && ['GetQuote', 'Attest', 'GetAttestation'].some((name) => unrestricted.has(name));
+}
+
+/** Metrics hold no secret, and are read over the network. */
+export function servesApplication(methods: Iterable<string>): boolean {
+  return [...methods].some((name) => name !== 'metrics');
 }

@@ -1,9 +1,19 @@
+import { isLocal, type ListenerConfig } from '../../daemon/config/listener-config.js';
 import { acceptsOutdated, chosen } from '../../daemon/config/weak-choices.js';
 import type { AgentConfig } from './agent-config.js';
+import { attestsWithoutKeys, servesApplication } from './sockets-config.js';
+
+const isOnNetwork = (listener: ListenerConfig | null): boolean => listener !== null && !isLocal(listener.address);
 
 /** The settings with which this agent gives up a protection. */
-export function agentWeakChoices({ core }: AgentConfig): string[] {
+export function agentWeakChoices({ core, internal, internalV0, sockets }: AgentConfig): string[] {
   return chosen({
+    'internal.insecure_allow_network': isOnNetwork(internal),
+    'internal-v0.insecure_allow_network': isOnNetwork(internalV0),
+    'sockets.insecure_allow_network': sockets.some(
+      (socket) => isOnNetwork(socket) && servesApplication(socket.methods),
+    ),
+    'sockets.methods': sockets.some(({ unrestricted }) => attestsWithoutKeys(unrestricted)),
     'default.core.provisioning.insecure_allow_unpinned_kms': core.provisioning.insecureAllowUnpinnedKms,
     'default.core.provisioning.insecure_allow_unattested_kms': core.provisioning.insecureAllowUnattestedKms,
     'default.core.insecure_allow_external_trust_anchors': core.insecureAllowExternalTrustAnchors,

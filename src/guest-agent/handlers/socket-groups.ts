@@ -24,7 +24,7 @@ const COMMON = methodsIn('all');
 /** The methods of each group that `[[sockets]]` can name. `metrics` is a plain URL, and `challenge` takes no report data. */
 export const SOCKET_GROUPS: ReadonlyMap<string, readonly string[]> = new Map(
   Object.entries({
-    evidence: [...COMMON, ...methodsIn('evidence')],
+    'insecure-evidence': [...COMMON, ...methodsIn('evidence')],
     challenge: [...COMMON, 'Attest'],
     certificates: [...COMMON, ...methodsIn('certificates')],
     identity: [...COMMON, ...methodsIn('identity')],
@@ -32,7 +32,10 @@ export const SOCKET_GROUPS: ReadonlyMap<string, readonly string[]> = new Map(
     metrics: ['metrics'],
     signatures: [...COMMON, ...methodsIn('signatures')],
     tokens: [...COMMON, ...methodsIn('tokens')],
-  } satisfies Record<Exclude<InGroup['group'], 'all' | 'none'> | 'metrics' | 'challenge', readonly string[]>),
+  } satisfies Record<
+    Exclude<InGroup['group'], 'all' | 'none' | 'evidence'> | 'insecure-evidence' | 'metrics' | 'challenge',
+    readonly string[]
+  >),
 );
 
 /** Every method of the guest API, in all its versions. */

@@ -32,24 +32,30 @@ export const adminTable = z
      * @default `admin.sock` in `cert_dir`
      */
     socket: adminSocketKey,
-    /** Open the admin port, which has the same API over TCP. The keys below are about that port. */
-    enabled: z.boolean().default(false),
-    /** The address of the admin port. */
-    address: listenHost.default('127.0.0.1'),
+    /**
+     * Open the admin port, which has the same API over TCP. The keys below are about that port.
+     * @default `true` with `auth_token_hash`
+     */
+    enabled: z.boolean().optional(),
+    /**
+     * The address of the admin port. Beyond loopback, it needs TLS and a credential.
+     * @default `0.0.0.0` without `enabled`, else `127.0.0.1`
+     */
+    address: listenHost.optional(),
     /** The TCP port. */
     port: z.number().int().min(0).max(65_535).default(8001),
     /**
-     * A token that opens the port.
-     * @default `$DSTACK_KMS_ADMIN_TOKEN`, else `$ADMIN_API_TOKEN`
+     * A token that opens the port, of 20 characters or more.
+     * @default none with `auth_token_hash`; else `$DSTACK_KMS_ADMIN_TOKEN` or `$ADMIN_API_TOKEN`
      */
     auth_token: z.string().default(''),
-    /** The SHA-256 of a token, for a configuration that others can read. */
+    /** The SHA-256 of such a token, for a configuration that others can read. Keep the token like a backup. */
     auth_token_hash: hexTextOrBlank(32)
       .refine((hash) => hash !== SHA256_OF_NOTHING, 'is the hash of an empty token')
       .default(''),
     /**
      * Turns TLS on. With an empty table, the port shares the main listener's certificate.
-     * @default plain HTTP
+     * @default `{}` without `enabled`, else plain HTTP
      */
     tls: adminTlsTable.optional(),
     /**
@@ -59,7 +65,7 @@ export const adminTable = z
     open_before_keys: z.boolean().optional(),
     /** A file of users with bcrypt hashes. */
     htpasswd_file: pathOrBlank.default(''),
-    /** Allow the port without any credential. */
+    /** Allow the port without any credential, on loopback. */
     insecure_no_auth: z.boolean().default(false),
     ...proxyProtocolKeys,
   })
@@ -71,6 +77,7 @@ export function adminOf(raw: z.infer<typeof adminTable>, certDir: string, enviro
   const {
     socket,
     enabled,
+    address,
     auth_token: token,
     auth_token_hash: tokenHash,
     open_before_keys: openBeforeKeys,
@@ -78,16 +85,19 @@ export function adminOf(raw: z.infer<typeof adminTable>, certDir: string, enviro
     insecure_no_auth: _noAuth,
     ...settings
   } = withTrustedProxies(raw);
-  const tls = adminTlsOf(raw.tls, certDir);
+  const isOpenedByHash = enabled === undefined && tokenHash !== '';
+  const tls = adminTlsOf(raw.tls ?? (isOpenedByHash ? {} : undefined), certDir);
+  const variables = tokenHash === '' ? environment : {};
   const tcp = camelCased({
     ...settings,
-    token: readToken(token) ?? adminTokenIn(environment) ?? readToken(environment['ADMIN_API_TOKEN']),
+    address: address ?? (isOpenedByHash ? '0.0.0.0' : '127.0.0.1'),
+    token: readToken(token) ?? adminTokenIn(variables) ?? readToken(variables['ADMIN_API_TOKEN']),
     tokenHash: tokenHash || null,
     tls,
     openBeforeKeys: openBeforeKeys ?? tls === null,
     htpasswdFile: htpasswdFile || null,
   });
-  return { socket: socketOf(socket, certDir), tcp: enabled ? tcp : null } as const;
+  return { socket: socketOf(socket, certDir), tcp: enabled === true || isOpenedByHash ? tcp : null } as const;
 }
 
 /** White space around a token is that of its file. An empty token is none. */

@@ -2,16 +2,23 @@ import { z } from 'zod';
 import { chainOf, chainTable } from './chain-config.js';
 import { providerProblems } from './chain-rules.js';
 import { pinnedCas } from './pinned-cas.js';
+import { chosen } from '../../daemon/config/weak-choices.js';
 import { duration } from '../../lib/config/duration.js';
 import { camelCased, pathOrBlank } from '../../lib/config/values.js';
 
 export type AuthApiConfig = ReturnType<typeof authApiOf>;
 
+const NO_POLICY =
+  'names no policy, and there is no default: set webhook.url with webhook.ca, or file.path, or the table chain';
+
 /** `core.auth_api`: how the KMS decides on releases. */
 export const authApiTable = z
   .strictObject({
-    /** Where [the policy](docs/guides/policy.md) comes from: `webhook`, `file`, `chain` or `dev`. */
-    type: z.enum(['webhook', 'dev', 'file', 'chain']).default('webhook'),
+    /**
+     * Where [the policy](docs/guides/policy.md) comes from: `webhook`, `file`, `chain` or `dev`.
+     * @default the one of `webhook`, `file` and `chain` that you give
+     */
+    type: z.enum(['webhook', 'dev', 'file', 'chain']).optional(),
     /** Allow `http://` beyond loopback. Whoever controls the network then decides who gets keys. */
     insecure_allow_http: z.boolean().default(false),
     /**
@@ -25,14 +32,13 @@ export const authApiTable = z
     webhook: z
       .strictObject({
         /**
-         * The [policy service](docs/guides/policy-service.md#pin-its-ca). Over `http://`, whoever controls the network
-         * decides who gets keys.
+         * The [policy service](docs/guides/policy-service.md#pin-its-ca). Beyond loopback, it needs `https://` and `ca`.
          */
-        url: z.url({ protocol: /^https?$/ }).default('http://auth-api:8000'),
+        url: z.url({ protocol: /^https?$/ }).optional(),
         /**
          * The text of up to 16 certificates in PEM. [Only these](docs/guides/policy-service.md#pin-its-ca) can then
          * vouch for the policy service. It needs an `https://` URL.
-         * @default the public CAs
+         * @default the public CAs, with `insecure_allow_public_cas` or on loopback
          */
         ca: pinnedCas.optional(),
         /**
@@ -53,10 +59,9 @@ export const authApiTable = z
       .strictObject({
         /**
          * The gateway that the `dev` policy names. That policy allows every genuine machine, but releases no root keys.
+         * It needs simulated roots.
          */
         gateway_app_id: z.string().default('any'),
-        /** Allow `dev` while the vendors' roots are trusted. Anybody with a real TEE then gets keys. */
-        insecure_allow_vendor_roots: z.boolean().default(false),
       })
       .prefault({}),
     file: z
@@ -68,8 +73,27 @@ export const authApiTable = z
       })
       .prefault({}),
   })
+  .transform((raw, context) => {
+    const given = chosen({
+      webhook: raw.webhook.url !== undefined,
+      file: raw.file.path !== '',
+      chain: raw.chain !== undefined,
+    });
+    const type = raw.type ?? (given.length === 1 ? given[0] : undefined);
+    if (type !== undefined) return { ...raw, type };
+    const message =
+      given.length === 0 ? NO_POLICY : `has ${given.join(' and ')}: keep one, or choose with core.auth_api.type`;
+    context.addIssue({ code: 'custom', message });
+    return z.NEVER;
+  })
   .superRefine(({ type, file, chain, webhook }, context) => {
-    if (type === 'webhook' && webhook.ca !== undefined && !/^\s*https:/i.test(webhook.url))
+    if (type === 'webhook' && webhook.url === undefined)
+      context.addIssue({
+        code: 'custom',
+        path: ['webhook', 'url'],
+        message: 'is missing, and has no default: give the address of the policy service',
+      });
+    else if (type === 'webhook' && webhook.ca !== undefined && !/^\s*https:/i.test(String(webhook.url)))
       context.addIssue({ code: 'custom', path: ['webhook', 'ca'], message: 'needs an https:// address in url' });
     if (type === 'chain' && chain === undefined)
       context.addIssue({
@@ -96,6 +120,7 @@ export function authApiOf(raw: z.infer<typeof authApiTable>) {
       return camelCased({
         type: 'webhook',
         ...settings,
+        url: String(settings.url),
         ...weak,
         nitroDeviceId,
         timeoutMs: Math.round(timeout * 1000),

@@ -1,3 +1,4 @@
+import { resolve } from 'node:path';
 import { z } from 'zod';
 import { ConfigError } from '../../lib/errors/config-error.js';
 import { appraisalPolicyOf, appraisalTable } from './appraisal-config.js';
@@ -11,12 +12,13 @@ import { evidenceQueueTable, quoteLimitsOf } from '../../daemon/config/evidence-
 import { imageOf, imageTable } from '../../verifier/config/image-config.js';
 import { kmsEvidenceOf, kmsEvidenceTable } from './kms-evidence-config.js';
 import type { HandoverMode } from '../release/handover.js';
-import { foldListeners } from './kms-listeners.js';
+import { type FoldedListeners, foldListeners } from './kms-listeners.js';
 import { parseConfig } from '../../lib/config/load-file.js';
 import { valueAt } from '../../lib/config/merge.js';
 import { onboardOf, onboardTable } from './onboard-config.js';
 import { gcpProjectList } from './platform-values.js';
 import { rpcOf, rpcTable, tlsFileProblems } from './rpc-config.js';
+import { unsafeSettings } from './unsafe-settings.js';
 import { REMOVED_KMS_SETTINGS } from './removed-settings.js';
 import { ignored, refuseRemoved } from '../../lib/config/unsupported.js';
 import { camelCased, textValue, pathOrBlank, pathValue } from '../../lib/config/values.js';
@@ -25,7 +27,7 @@ import { kmsIdentityTable } from '../../daemon/config/identity-config.js';
 import { readOnlyOf, readOnlyTable } from './read-only-config.js';
 
 /** The checked configuration of the KMS; the names of durations end in their unit. */
-export type KmsConfig = ReturnType<typeof parseKmsConfig>;
+export type KmsConfig = ReturnType<typeof configOf>;
 
 const expectedRoot = textValue(readExpectedRoot).refine(
   (pin) => isChainHash(pin) || /^0[23]/.test(pin),
@@ -42,7 +44,7 @@ const core = z.strictObject({
   /** The key directory. Only one process may use it, unless it is read-only. */
   cert_dir: certDirKey,
   /**
-   * A separate directory for the root keys and the audit log, which are otherwise in `cert_dir`. Then only this one
+   * A separate directory for the root keys, `rpc.key` and the audit log, which are otherwise in `cert_dir`. Then only this one
    * must persist. You cannot add it to a KMS that has keys.
    */
   keyring_dir: pathValue.nullable().default(null),
@@ -77,19 +79,25 @@ const core = z.strictObject({
    */
   insecure_join_unbound: z.boolean().default(false),
   /**
-   * When a KMS that the policy lists can get the root keys. `policy` means always, and `off` never. With `window`, an
-   * administrator must first run `dstack kms handover`.
-   * @default `policy`; `off` if no port may hand them over
+   * When a KMS that the policy lists can get the root keys. With `window`, an administrator must first run
+   * `dstack kms handover`, so real hardware needs an admin port with a credential. `off` means never. With
+   * `insecure-always`, whoever can edit the policy can have the root keys at any time.
+   * @default `window`; `off` if no port may hand them over
    */
-  handover: z.enum(['policy', 'window', 'off']).optional(),
+  handover: z.enum(['window', 'insecure-always', 'off']).optional(),
   subject_postfix: ignored,
   /** A name that Onboard shows. */
   site_name: z.string().default(''),
-  /** More host names and IP addresses that no application gets a certificate for. List your other replicas. */
+  /**
+   * More host names and IP addresses that no application gets a certificate for. The hosts of `join` and
+   * `audit.peers` are reserved anyway.
+   */
   reserved_names: z.array(z.string().min(1).max(253)).max(64).default([]),
-  /** The policy must allow this KMS too, at every release. A backup needs that even with `false`. */
-  enforce_self_authorization: z.boolean().default(true),
-  /** Embed the KMS's evidence in its server certificate. */
+  /** Serve applications although the policy does not allow this KMS. A backup still needs the policy's consent. */
+  insecure_skip_self_authorization: z.boolean().default(false),
+  /** Only `true` is accepted, which always holds without `insecure_skip_self_authorization`. */
+  enforce_self_authorization: z.literal(true).optional(),
+  /** Embed the KMS's evidence in its server certificate. `false` needs simulated roots. */
   attest_rpc_cert: z.boolean().default(true),
   /** Release keys to SEV-SNP machines. */
   sev_snp_key_release: z.boolean().default(false),
@@ -190,9 +198,15 @@ function handoverOf(
       'CONFIG_INVALID',
       `${source}: core.handover: contradicts core.onboard.public_key_handover = ${isPublic}; keep one`,
     );
-  // The versions of upstream dstack that have `[listeners]` hand over no root keys on the public port by default.
-  const publicHandover = isPublic ?? (!hasListeners || (handover !== undefined && !byToken));
-  return { publicHandover, handover: handover ?? (publicHandover || byToken ? 'policy' : 'off') };
+  // The versions of upstream dstack that have `[listeners]` hand over root keys on the admin port by default.
+  const publicHandover = isPublic ?? !(hasListeners && byToken);
+  return { publicHandover, handover: handover ?? (publicHandover || byToken ? 'window' : 'off') };
+}
+
+/** With a file of collateral, nothing is fetched, so there is nothing to keep. */
+function withCacheBesideKeys({ attestation, keyring_dir: keyringDir, cert_dir: certDir }: z.infer<typeof core>) {
+  const usual = attestation.collateral_file === null ? resolve(keyringDir ?? certDir, 'collateral') : null;
+  return { ...attestation, collateral_cache_dir: attestation.collateral_cache_dir ?? usual };
 }
 
 function joinProblems({ join, expected_root: root, onboard }: z.infer<typeof core>): string[] {
@@ -205,14 +219,17 @@ function joinProblems({ join, expected_root: root, onboard }: z.infer<typeof cor
   return problems.flatMap(([applies, text]) => (applies ? [text] : []));
 }
 
-/** Read in this order before the file of `--config`; later files win key by key (notes/kms.md section 2). */
+/**
+ * Read in this order; later files win key by key (notes/kms.md section 2). The file of `--config` takes the place of
+ * those in the working directory.
+ */
 export const DEFAULT_FILES = ['/etc/kms/kms.toml', '/etc/kms/kms.json', './kms.toml', './kms.json'] as const;
 
 /** The smallest useful configuration, next to a guest agent. */
 export const SMALLEST_KMS_CONFIG = `[core]
-cert_dir = "/etc/kms/certs"
-auth_api = { type = "file", file = { path = "/etc/kms/policy.json" } }
-image = { known_measurements = "/etc/kms/images.json" }
+cert_dir = "/var/lib/kms/keys"
+admin.auth_token_hash = "<SHA-256 of the admin token>"
+auth_api.webhook = { url = "https://policy.example:8443", ca = "<its CA in PEM>" }
 `;
 
 /**
@@ -234,18 +251,26 @@ export function readKmsConfig(file: string | null): ConfigDocument {
  * Checks a configuration value that was read from `source`.
  * @throws ConfigError CONFIG_INVALID naming every offending key
  */
-export function parseKmsConfig(
-  value: unknown,
-  source: string,
-  environment: Readonly<Record<string, string | undefined>> = {},
-) {
+export function parseKmsConfig(value: unknown, source: string, environment: Environment = {}): KmsConfig {
   const folded = foldListeners(value, source);
+  const config = configOf(value, folded, source, environment);
+  const problems = unsafeSettings(config);
+  if (problems.length > 0)
+    throw new ConfigError('CONFIG_INVALID', `${source}: ${folded.asWritten(problems.join('; '))}`);
+  return config;
+}
+
+type Environment = Readonly<Record<string, string | undefined>>;
+
+function configOf(value: unknown, folded: FoldedListeners, source: string, environment: Environment) {
   refuseRemoved(folded.value, REMOVED_KMS_SETTINGS, source);
   const { rpc, core: raw } = parseConfig(schema, folded.value, source, folded.asWritten);
   const admin = adminOf(raw.admin, raw.cert_dir, environment);
   const problem = adminProblem(admin, raw.admin.insecure_no_auth);
   if (problem !== null) throw new ConfigError('CONFIG_INVALID', `${source}: ${folded.asWritten(problem)}`);
   const {
+    insecure_skip_self_authorization: skipsSelfAuthorization,
+    enforce_self_authorization: _enforce,
     expected_root: expectedRoots,
     join_ticket_file: joinTicketFile,
     join_token_file: joinTokenFile,
@@ -262,6 +287,7 @@ export function parseKmsConfig(
   } = raw;
   return camelCased({
     ...settings,
+    enforceSelfAuthorization: !skipsSelfAuthorization,
     rpc: rpcOf(rpc),
     onboard: onboardOf(raw.onboard),
     expectedRoots,
@@ -277,7 +303,7 @@ export function parseKmsConfig(
     audit: auditOf(raw.audit, joinTokenFile === '' ? raw.join : []),
     backup: raw.backup ?? null,
     authApi: authApiOf(authApi),
-    attestation: trustOf(raw.attestation),
+    attestation: trustOf(withCacheBesideKeys(raw)),
     appraisal: appraisalPolicyOf(raw.appraisal),
     evidence: kmsEvidenceOf(raw.evidence, environment['DSTACK_AGENT_ADDRESS'] ?? ''),
     evidenceQueue: quoteLimitsOf(evidenceQueue),

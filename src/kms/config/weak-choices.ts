@@ -8,6 +8,8 @@ export function kmsWeakChoices(kms: KmsConfig): string[] {
   const { appraisal, attestation, authApi: api, evidence, image } = kms;
   const isRemote = api.type === 'webhook' || api.type === 'chain';
   return chosen({
+    'core.handover': kms.handover === 'insecure-always',
+    'core.insecure_skip_self_authorization': !kms.enforceSelfAuthorization,
     'core.insecure_keys_without_proof': kms.insecureKeysWithoutProof,
     'core.insecure_join_unbound': kms.insecureJoinUnbound,
     'core.auth_api.insecure_allow_http': isRemote && api.insecureAllowHttp,

@@ -5,7 +5,7 @@ import { invalidArgument } from '../../lib/errors/service-error.js';
  * When root keys may leave for another KMS that the policy lists. `window`: only while an administrator has opened the
  * window. `off`: never.
  */
-export type HandoverMode = 'policy' | 'window' | 'off';
+export type HandoverMode = 'window' | 'insecure-always' | 'off';
 
 /** A window that is forgotten closes by itself. */
 const MAX_SECONDS = 3600;
@@ -48,7 +48,7 @@ export class Handover {
         'HANDOVER_CLOSED',
         'public KMS key handover is disabled; use the admin listener with its token',
       );
-    if (this.mode === 'policy' || (this.mode === 'window' && this.secondsLeft > 0)) return;
+    if (this.mode === 'insecure-always' || (this.mode === 'window' && this.secondsLeft > 0)) return;
     throw new AppraisalError(
       'HANDOVER_CLOSED',
       this.mode === 'off'

@@ -40,7 +40,7 @@ export const NO_SELF_AUTHORIZATION: SelfAuthorization = {
 };
 
 /**
- * For `enforce_self_authorization = false`. The policy still decides about every export: a backup needs its consent to
+ * For `insecure_skip_self_authorization`. The policy still decides about every export: a backup needs its consent to
  * this KMS, and a handover its consent to the recipient. A release learns of a retired root from the decision about its
  * caller. Public keys have no such decision, so `checkRecent` asks.
  * @param authorizer one that throws for another root than the served one: see `guardedPolicy`

@@ -9,12 +9,7 @@ import { COMMITTED, type DiskKeyStoreOptions, lockedStore, STAGING } from './dis
 import { DurableFiles } from '../../lib/files/durable-files.js';
 import { EARLIER, NEWEST, readEarlierRoots, readEpochMarker, readRoot, writeEarlierRoots } from './earlier-roots.js';
 import { entriesOf, readOptionalText, warnOfOpenDirectory } from './key-files.js';
-import { loadTlsFiles, type TlsFileOptions, writeTlsFiles } from './tls-files.js';
-
-export interface KeyDirectories {
-  readonly keyringDir: string;
-  readonly certDir: string;
-}
+import { type KeyDirectories, loadTlsFiles, type TlsFileOptions, writeTlsFiles } from './tls-files.js';
 
 /**
  * The two directories of notes/epochs.md section 11.2: the roots of every epoch in the keyring, and in `certDir` only what
@@ -46,7 +41,7 @@ export function createKeyringStore(paths: KeyDirectories, options: DiskKeyStoreO
         if (keys.rpcDomain !== null) await files.replace(join(certDir, 'rpc-domain'), keys.rpcDomain, 0o644);
         await commit(keyringDir, files, keys);
         await recover(keyringDir, files);
-        await writeTlsFiles(certDir, keys, files);
+        await writeTlsFiles({ keyringDir, certDir }, keys, files);
       }),
     replaceCertificate: (file, pem) =>
       use(async () => {
@@ -74,7 +69,7 @@ export async function readKeyring(
   return {
     ...root,
     earlierRoots,
-    ...(await loadTlsFiles(certDir, earlierRoots[0] ?? root, files, {
+    ...(await loadTlsFiles({ keyringDir, certDir }, earlierRoots[0] ?? root, files, {
       ...options,
       domain: options.domain || (rpcDomain ?? ''),
     })),
@@ -102,7 +97,7 @@ export async function inspectKeyring({ keyringDir, certDir }: KeyDirectories): P
     throw incomplete(
       `${keyringDir} holds root keys but no ${NEWEST}; keep it, and restore a backup or join a replica in another directory`,
     );
-  if (certs.includes('rpc.key') || certs.includes(COMMITTED))
+  if (certs.includes('rpc.key') || certs.includes('rpc.crt') || certs.includes(COMMITTED))
     throw incomplete(
       `${keyringDir} is empty, but ${certDir} belongs to a KMS that had root keys: mount its keyring, or empty both by hand`,
     );

@@ -10,11 +10,20 @@ import { certificatePem } from '../../lib/x509/pem.js';
 import { issueTempCa } from '../../lib/x509/profiles.js';
 import { defaultValidity } from '../../lib/x509/validity.js';
 import type { DurableFiles } from '../../lib/files/durable-files.js';
+import { whyUnwritable } from '../../lib/files/why-unwritable.js';
 import { entriesOf, readOptionalText, readSecretFile, type Repairs } from './key-files.js';
 
-/** What a KMS with a keyring keeps in `core.cert_dir`. No derived key depends on it. */
+/**
+ * What a KMS with a keyring keeps in `core.cert_dir`. No derived key depends on it. Only `rpc.key` lies beside the roots,
+ * since a server with that key passes for this KMS.
+ */
 type TlsFiles = Pick<StoredKeySet, 'tmpCaKey' | 'tmpCaCert' | 'rpcKey' | 'rpcCert'>;
 type Pair = readonly [key: string, certificate: string];
+
+export interface KeyDirectories {
+  readonly keyringDir: string;
+  readonly certDir: string;
+}
 
 export interface TlsFileOptions {
   /** The name of this KMS; "" if it is not configured. */
@@ -26,27 +35,30 @@ export interface TlsFileOptions {
 
 /** Reads the files, and makes the missing ones again: the directory need not be on persistent storage. */
 export async function loadTlsFiles(
-  directory: string,
+  { keyringDir, certDir: directory }: KeyDirectories,
   root: StoredRoot,
   files: DurableFiles,
   { domain, clock, warn }: TlsFileOptions,
 ): Promise<TlsFiles> {
-  const present = await entriesOf(directory);
-  const load = async (name: string, issue: (key: P256Key) => string | Promise<string>): Promise<Pair> => {
-    const pem = present.includes(`${name}.key`)
-      ? String(await readSecretFile(join(directory, `${name}.key`), warn))
-      : null;
+  const load = async (name: string, home: string, issue: (key: P256Key) => string | Promise<string>): Promise<Pair> => {
+    // Upstream dstack and earlier releases have put both keys beside their certificates.
+    const folder = (await entriesOf(directory)).includes(`${name}.key`) ? directory : home;
+    const keyFile = join(folder, `${name}.key`);
+    const pem = (await entriesOf(folder)).includes(`${name}.key`) ? String(await readSecretFile(keyFile, warn)) : null;
     const certificate = await readOptionalText(directory, `${name}.crt`);
     if (pem !== null && certificate !== null) return [pem, certificate];
     const key = pem === null ? randomP256Key(randomBytes) : p256KeyFromPem(pem);
     const pair = [p256KeyToPem(key), await issue(key)] as const;
-    if (warn !== null) await writePair(join(directory, name), pair, files);
+    if (warn === null) return pair;
+    await files.replace(join(directory, `${name}.crt`), pair[1], 0o644);
+    // A keyring may be read-only. The key then lasts only as long as this process.
+    if (pem === null && (await whyUnwritable(folder)) === null) await files.replace(keyFile, pair[0], 0o600);
     return pair;
   };
-  const [tmpCaKey, tmpCaCert] = await load('tmp-ca', (key) =>
+  const [tmpCaKey, tmpCaCert] = await load('tmp-ca', directory, (key) =>
     certificatePem(issueTempCa(key, defaultValidity(clock()))),
   );
-  const [rpcKey, rpcCert] = await load('rpc', (key) => {
+  const [rpcKey, rpcCert] = await load('rpc', keyringDir, (key) => {
     if (domain === '')
       throw new KeyStoreError(
         'STORE_INCOMPLETE',
@@ -66,13 +78,14 @@ export async function loadTlsFiles(
   return { tmpCaKey, tmpCaCert, rpcKey, rpcCert };
 }
 
-export async function writeTlsFiles(directory: string, keys: TlsFiles, files: DurableFiles): Promise<void> {
-  await writePair(join(directory, 'tmp-ca'), [keys.tmpCaKey, keys.tmpCaCert], files);
-  await writePair(join(directory, 'rpc'), [keys.rpcKey, keys.rpcCert], files);
-}
-
-/** The key comes last, so that a crash never leaves a new key beside an old certificate. */
-async function writePair(stem: string, [key, certificate]: Pair, files: DurableFiles): Promise<void> {
-  await files.replace(`${stem}.crt`, certificate, 0o644);
-  await files.replace(`${stem}.key`, key, 0o600);
+/** Each key follows its certificate, so that a crash never leaves a new key beside an old certificate. */
+export async function writeTlsFiles(
+  { keyringDir, certDir }: KeyDirectories,
+  keys: TlsFiles,
+  files: DurableFiles,
+): Promise<void> {
+  await files.replace(join(certDir, 'tmp-ca.crt'), keys.tmpCaCert, 0o644);
+  await files.replace(join(certDir, 'tmp-ca.key'), keys.tmpCaKey, 0o600);
+  await files.replace(join(certDir, 'rpc.crt'), keys.rpcCert, 0o644);
+  await files.replace(join(keyringDir, 'rpc.key'), keys.rpcKey, 0o600);
 }

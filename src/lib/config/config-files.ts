@@ -1,5 +1,5 @@
 import { existsSync } from 'node:fs';
-import { resolve } from 'node:path';
+import { isAbsolute, resolve } from 'node:path';
 import { loadConfigFile } from './load-file.js';
 import { isTable, mergeDocuments } from './merge.js';
 
@@ -21,11 +21,12 @@ export interface ConfigNews {
 }
 
 /**
- * Reads those of `defaults` that exist, then `file`.
+ * Reads those of `defaults` that exist, then `file`. With `file`, nothing is read from the working directory, which
+ * may be that of a development system.
  * @throws ConfigError CONFIG_UNREADABLE, CONFIG_MALFORMED
  */
 export function readConfigFiles(file: string | null, defaults: readonly string[]): ConfigDocument {
-  const others = defaults.filter((path) => file === null || resolve(path) !== resolve(file));
+  const others = defaults.filter((path) => file === null || (isAbsolute(path) && path !== resolve(file)));
   const files = [...others.filter((candidate) => existsSync(candidate)), ...(file === null ? [] : [file])];
   const errors: string[] = [];
   const documents = files.map((path) => loadConfigFile(path, (error) => errors.push(error)));

@@ -8,7 +8,7 @@ export type CollateralCacheConfig = ReturnType<typeof withCollateralCache<Raw>>[
 export const collateralKeys = {
   /** [Offline collateral](docs/guides/collateral.md#without-a-network), used in place of the network. */
   collateral_file: pathValue.nullable().default(null),
-  /** A folder for a cache of collateral that survives restarts. Without it, the cache is only in memory. */
+  /** A folder for a cache of collateral that survives restarts. */
   collateral_cache_dir: pathValue.nullable().default(null),
   /**
    * The greatest age of collateral in seconds, counted from its issue date. Without it, collateral is used for as long

@@ -15,6 +15,7 @@ export const downloadUrl = z
 export const imageTable = z.strictObject({
   /**
    * Check the caller's [OS image](docs/reference/kms-configuration.md#os-images). An enclave's image is always checked.
+   * `false` needs simulated roots.
    */
   verify: z.boolean().default(true),
   /** A file that lists the measurements of [OS images](docs/reference/kms-configuration.md#os-images). */

@@ -48,10 +48,8 @@ export const rootCaTable = z.strictObject({
 });
 
 /** True when a vendor's root is replaced, which `insecure_allow_external_trust_anchors` must allow. */
-export function replacesRoots(raw: z.infer<typeof rootCaTable>): boolean {
-  return Object.entries(raw).some(
-    ([key, path]) => path !== null && !(key.startsWith('sev_snp_') && holdsAmdRoot(path)),
-  );
+export function replacesRoots(files: z.infer<typeof rootCaTable> | RootFiles): boolean {
+  return Object.entries(files).some(([key, path]) => path !== null && !(key.startsWith('sev') && holdsAmdRoot(path)));
 }
 
 /** Base address of AMD's key service, `/vcek/v1` included, or blank. */

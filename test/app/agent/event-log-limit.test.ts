@@ -37,7 +37,7 @@ beforeAll(async () => {
   kms = createRootedKms(
     configOf(createWorkspace(), {
       auth_api: { type: 'dev' },
-      enforce_self_authorization: false,
+      insecure_skip_self_authorization: true,
       onboard,
       image: { verify: false, gcp_pcr0: [hex(developmentGcpPcr0())] },
     }),

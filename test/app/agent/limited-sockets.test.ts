@@ -45,7 +45,7 @@ const REFUSED = {
 
 describe('a socket for evidence', () => {
   it('gives evidence, and no key or certificate on any path', async () => {
-    const { path, ask } = await start(['evidence']);
+    const { path, ask } = await start(['insecure-evidence']);
     expect(statSync(path).mode & 0o777).toBe(0o660);
     expect((await ask('/GetQuote?report_data=0x12')).json).toHaveProperty('rtmr0');
     for (const method of ['/Attest', '/v0/GetQuote', '/v1/Attest', '/Info', '/v1/Version'])
@@ -67,7 +67,7 @@ describe('a socket for evidence', () => {
   });
 
   it('refuses Connect and gRPC too', async () => {
-    const { path } = await start(['evidence']);
+    const { path } = await start(['insecure-evidence']);
     const nodeOptions = { createConnection: () => createConnection(path) };
     const options = { baseUrl: 'http://localhost', nodeOptions };
     for (const transport of [
@@ -88,7 +88,7 @@ describe('a socket without GetKey', () => {
   const keyless = { status: 400, json: { error: expect.stringContaining('can get the keys') as string } };
 
   it('attests 32 bytes of data, which no TLS key is', async () => {
-    const { ask } = await start(['evidence']);
+    const { ask } = await start(['insecure-evidence']);
     for (const method of ['GetQuote', 'Attest', 'v0/Attest', 'v1/Attest']) {
       expect(await ask(`/${method}`, overTlsKey), method).toMatchObject(keyless);
       const answer = await ask(`/${method}`, { report_data: '01'.repeat(32).padEnd(128, '0') });
@@ -106,13 +106,15 @@ describe('a socket without GetKey', () => {
   });
 
   it('is different from one that has it', async () => {
-    const { ask } = await start(['keys', 'evidence', 'certificates']);
+    const { ask } = await start(['keys', 'insecure-evidence', 'certificates']);
     expect((await ask('/Attest', overTlsKey)).status).toBe(200);
     expect((await ask('/GetTlsKey', { usage_ra_tls: true })).status).toBe(200);
   });
 
   it('limits the user data of an enclave too', async () => {
-    const { ask } = await start(['evidence'], { default: { core: { simulator: { machine: 'nitro-enclave' } } } });
+    const { ask } = await start(['insecure-evidence'], {
+      default: { core: { simulator: { machine: 'nitro-enclave' } } },
+    });
     const { report_data: user_data } = overTlsKey;
     expect(await ask('/GetAttestation', { user_data })).toMatchObject(keyless);
     expect(await ask(`/GetAttestation?user_data=${user_data}`)).toMatchObject(keyless);
@@ -126,7 +128,7 @@ describe('a challenge', () => {
   const attested = ({ attestation }: { attestation?: unknown }): string =>
     hex(decodeAttestation(Buffer.from(String(attestation), 'hex')).stack.reportData);
 
-  it.each(['challenge', 'evidence'])('is tagged by the agent on a socket for %s', async (group) => {
+  it.each(['challenge', 'insecure-evidence'])('is tagged by the agent on a socket for %s', async (group) => {
     const { ask, path } = await start([group]);
     for (const Client of [DstackClient, DstackClientV1])
       expect(attested(await new Client(path).answerChallenge(challenge))).toBe(tagged);
@@ -150,7 +152,7 @@ describe('a challenge', () => {
   });
 
   it('takes no right from another group, and works in GetQuote', async () => {
-    const { ask } = await start(['challenge', 'evidence']);
+    const { ask } = await start(['challenge', 'insecure-evidence']);
     expect((await ask('/Attest', { report_data: '12' })).status).toBe(200);
     for (const { json } of [await ask('/GetQuote', { challenge }), await ask(`/GetQuote?challenge=${challenge}`)])
       expect(json['report_data']).toBe(tagged);
@@ -159,7 +161,7 @@ describe('a challenge', () => {
 
 describe('what such a socket shows of itself', () => {
   it('reflection: its methods, and their messages', async () => {
-    const { path } = await start(['GetQuote', 'Version']);
+    const { path } = await start(['GetQuote', 'GetKey', 'Version']);
     const nodeOptions = { createConnection: () => createConnection(path) };
     const client = createClient(ServerReflection, createGrpcTransport({ baseUrl: 'http://localhost', nodeOptions }));
     const file = async (value: string) => {
@@ -203,7 +205,7 @@ describe('the configuration', () => {
   });
 
   it('refuses a misspelt method, and names its place', () => {
-    expect(configured(['evidence', 'GetQoute'])).toThrow(/sockets\.0\.methods\.1: .*GetQuote/);
+    expect(configured(['insecure-evidence', 'GetQoute'])).toThrow(/sockets\.0\.methods\.1: .*GetQuote/);
     expect(configured([])).toThrow(/sockets\.0\.methods/);
   });
 });

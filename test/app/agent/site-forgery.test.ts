@@ -68,7 +68,7 @@ async function forgeries(methods: readonly string[], machine: string): Promise<s
 describe.each(['tdx', 'nitro-enclave'])('on %s', { timeout: 120_000 }, (machine) => {
   it.each([
     ['the group challenge', ['challenge']],
-    ['the group evidence', ['evidence']],
+    ['the group evidence', ['insecure-evidence']],
     ['every method but GetKey', GUEST_METHODS.filter((name) => name !== 'GetKey')],
   ])('a socket with %s gets no statement attested', async (_, methods) => {
     expect(await forgeries(methods, machine)).toEqual([]);
@@ -76,7 +76,7 @@ describe.each(['tdx', 'nitro-enclave'])('on %s', { timeout: 120_000 }, (machine)
 
   it('the same calls succeed on a socket with GetKey', async () => {
     const expected = ['/Attest', '/v1/Attest', machine === 'tdx' ? '/GetQuote?' : '/GetAttestation?'];
-    expect(await forgeries(['GetKey', 'evidence'], machine)).toEqual(expect.arrayContaining(expected));
+    expect(await forgeries(['GetKey', 'insecure-evidence'], machine)).toEqual(expect.arrayContaining(expected));
   });
 });
 

@@ -87,19 +87,19 @@ describe('the TCP port of administrators', () => {
 
   it('asks for the token, in each of the forms that existing tools use', async () => {
     const port = await sparePort();
-    await startKms({ enabled: true, port, auth_token: ' secret token\n' });
+    await startKms({ enabled: true, port, auth_token: ' secret token of some length\n' });
     const status = async (headers: Record<string, string>): Promise<number> =>
       (await callAdmin(port, 'GetStatus', {}, headers)).status;
-    expect(await status({ 'x-admin-token': 'secret token' })).toBe(200);
-    expect(await status({ authorization: 'Bearer secret token' })).toBe(200);
-    expect(await status(basic('anybody:secret token'))).toBe(200);
-    expect(await status(basic('secret token:'))).toBe(200);
+    expect(await status({ 'x-admin-token': 'secret token of some length' })).toBe(200);
+    expect(await status({ authorization: 'Bearer secret token of some length' })).toBe(200);
+    expect(await status(basic('anybody:secret token of some length'))).toBe(200);
+    expect(await status(basic('secret token of some length:'))).toBe(200);
 
     expect(await status({})).toBe(401);
-    expect(await status({ 'x-admin-token': 'secret' })).toBe(401);
-    expect(await status({ authorization: 'bearer secret token' })).toBe(401);
-    expect(await status(basic('secret token:x'))).toBe(401);
-    expect(await status(basic('secret token'))).toBe(401);
+    expect(await status({ 'x-admin-token': 'a-secret-that-is-long-enough' })).toBe(401);
+    expect(await status({ authorization: 'bearer secret token of some length' })).toBe(401);
+    expect(await status(basic('secret token of some length:x'))).toBe(401);
+    expect(await status(basic('secret token of some length'))).toBe(401);
   });
 
   it('takes the passwords of an htpasswd file, whose changes count at once', async () => {
@@ -132,16 +132,18 @@ describe('the TCP port of administrators', () => {
 
   it('does nothing for a page of another site, whose requests carry the password that the browser knows', async () => {
     const port = await sparePort();
-    await startKms({ enabled: true, port, auth_token: 'secret' });
+    await startKms({ enabled: true, port, auth_token: 'a-secret-that-is-long-enough' });
     const drain = (origin: string): Promise<number> =>
-      callAdmin(port, 'Drain', {}, { ...basic('admin:secret'), origin }).then(({ status }) => status);
+      callAdmin(port, 'Drain', {}, { ...basic('admin:a-secret-that-is-long-enough'), origin }).then(
+        ({ status }) => status,
+      );
     expect(await drain('https://other.example')).toBe(403);
     expect(await drain(`http://127.0.0.1:${port}`)).toBe(200);
   });
 
   it('refuses as openapi/admin.json says, whose clients can send the token', async () => {
     const port = await sparePort();
-    await startKms({ enabled: true, port, auth_token: 'secret' });
+    await startKms({ enabled: true, port, auth_token: 'a-secret-that-is-long-enough' });
     const document = new OpenapiDocument('admin');
     expect(JSON.parse(document.text)).toMatchObject({
       security: [{}, { token: [] }],
@@ -149,7 +151,7 @@ describe('the TCP port of administrators', () => {
     });
     for (const [token, status] of [
       ['wrong', 401],
-      ['secret', 200],
+      ['a-secret-that-is-long-enough', 200],
     ] as const) {
       const headers = { authorization: `Bearer ${token}` };
       const answer = await fetch(`http://127.0.0.1:${port}/prpc/GetStatus`, { headers });
@@ -161,7 +163,7 @@ describe('the TCP port of administrators', () => {
 
   it('tells nothing to others, whatever the path', async () => {
     const port = await sparePort();
-    await startKms({ enabled: true, port, auth_token: 'secret' });
+    await startKms({ enabled: true, port, auth_token: 'a-secret-that-is-long-enough' });
     for (const path of ['/health', '/openapi.json', '/nowhere', '/grpc.health.v1.Health/Check']) {
       const answer = await fetch(`http://127.0.0.1:${port}${path}`);
       expect([answer.status, answer.headers.get('www-authenticate'), await answer.text()]).toEqual([

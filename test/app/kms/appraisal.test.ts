@@ -37,7 +37,7 @@ async function startWith(appraisal: object, collateral: string | null = null): P
   const core = {
     appraisal,
     auth_api: { type: 'dev' },
-    enforce_self_authorization: false,
+    insecure_skip_self_authorization: true,
     onboard: { address: '127.0.0.1', port: 0, auto_bootstrap_domain: 'localhost' },
   };
   app = createRootedKms(configOf(workspace, core), { clock });

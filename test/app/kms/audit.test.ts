@@ -29,7 +29,7 @@ vi.setConfig({ testTimeout: 60_000 });
 
 const caller = testApp('caller');
 const own = {
-  enforce_self_authorization: false,
+  insecure_skip_self_authorization: true,
   onboard: { address: '127.0.0.1', port: 0, auto_bootstrap_domain: 'localhost' },
 };
 

@@ -283,7 +283,7 @@ describe('an empty KMS', () => {
     [
       'those without self-authorization',
       [first, foreign, third],
-      { enforce_self_authorization: false },
+      { insecure_skip_self_authorization: true },
       {},
       'not the registered ones',
     ],

@@ -47,7 +47,7 @@ beforeAll(async () => {
   writeFileSync(workspace.policyFile, JSON.stringify({ osImages: [IMAGE.toString('hex')], apps }));
   const onboard = { address: '127.0.0.1', port: 0, auto_bootstrap_domain: 'localhost' };
   const log = { ...SILENT, warn: (fields: object) => void warnings.push({ ...fields }) };
-  app = createRootedKms(configOf(workspace, { enforce_self_authorization: false, onboard }), { clock, log });
+  app = createRootedKms(configOf(workspace, { insecure_skip_self_authorization: true, onboard }), { clock, log });
   await app.start();
   port = portOf(app);
 });

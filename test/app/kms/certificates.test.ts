@@ -51,7 +51,13 @@ beforeAll(async () => {
   writeFileSync(workspace.policyFile, JSON.stringify({ osImages: [IMAGE.toString('hex')], apps }));
   const onboard = { address: '127.0.0.1', port: 0, auto_bootstrap_domain: 'localhost' };
   const reserved = ['xn--kms-dma.example', '10.0.0.5', '2001:db8::5'];
-  const config = configOf(workspace, { enforce_self_authorization: false, onboard, reserved_names: reserved });
+  const audit = { peers: ['https://127.0.0.9:1'] };
+  const config = configOf(workspace, {
+    insecure_skip_self_authorization: true,
+    onboard,
+    audit,
+    reserved_names: reserved,
+  });
   kms = createRootedKms(
     { ...config, rpc: { ...config.rpc, altNames: ['kms.example.com'] } },
     {
@@ -114,7 +120,7 @@ describe('names in certificates of applications', () => {
     '*.example.com',
     'xn--kms-dma.example',
   ];
-  const addresses = ['10.0.0.5', '::ffff:10.0.0.5', '::ffff:a00:5', '2001:db8::5', '2001:DB8:0:0::5'];
+  const addresses = ['127.0.0.9', '10.0.0.5', '::ffff:10.0.0.5', '::ffff:a00:5', '2001:db8::5', '2001:DB8:0:0::5'];
   it.each([...hosts, ...addresses])(
     '%s is of the KMS: no application gets it, neither as a further name nor as the subject',
     async (name) => {

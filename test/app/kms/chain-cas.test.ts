@@ -3,7 +3,7 @@ import { writeFileSync } from 'node:fs';
 import { generateX25519Identity, identityToRecipient } from 'age-encryption';
 import { expect, it, vi } from 'vitest';
 import { tryPolicy } from '../../../src/cli/kms/check/policy.js';
-import { parseKmsConfig } from '../../../src/kms/config/kms-config.js';
+import { completedConfig } from '../../support/kms/completed-config.js';
 import { dstack } from '../../support/bin/run-dstack.js';
 import { authority, issuedBy, pem, trustPublicly } from '../../support/chain/authorities.js';
 import { forwardTo, startProxy } from '../../support/chain/rpc-proxy.js';
@@ -56,7 +56,7 @@ async function setUp(core: Record<string, unknown> = {}) {
 it('one server with a certificate for all names gets a key only where its CA counts for a quorum', async () => {
   trustPublicly(PUBLIC);
   // Otherwise the KMS would refuse to serve at all, and the application would not get to ask.
-  const { kms, key, nodeUrl, restartWith } = await setUp({ enforce_self_authorization: false });
+  const { kms, key, nodeUrl, restartWith } = await setUp({ insecure_skip_self_authorization: true });
   const server = await tlsProvider(nodeUrl, issuedBy(PUBLIC, ...NAMES));
   await route(Object.fromEntries(NAMES.map((name) => [name, server])));
 
@@ -99,7 +99,7 @@ it('providers change their CAs: the KMS warns and can be replaced, and without a
   const cause = `https://a.example: no answer (the server's certificate is not from a pinned CA, and names the issuer "next")`;
   const afterRelease = async () => (expect(await kms.key(APP)).toEqual(key), aboutPins());
   await expect.poll(afterRelease, SOON).toEqual([expect.stringMatching(/^warning /)]);
-  const check = await tryPolicy(parseKmsConfig({ core: kms.core }, 'test'));
+  const check = await tryPolicy(completedConfig({ core: kms.core }, 'test'));
   expect([check.status, check.says, ...(await aboutPins())]).toEqual([
     'warning',
     expect.stringContaining(cause),

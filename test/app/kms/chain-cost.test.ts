@@ -43,7 +43,7 @@ it.each([true, false])(
 
     const readOnlyPort = await sparePort();
     const core = {
-      enforce_self_authorization: enforces,
+      insecure_skip_self_authorization: !enforces,
       read_only: { enabled: true, address: '127.0.0.1', port: readOnlyPort },
       auth_api: {
         type: 'chain',

@@ -62,7 +62,7 @@ function kmsOf(services: readonly FakeServer[], cacheDir: string | null): () => 
   const core = {
     attestation,
     auth_api: { type: 'dev' },
-    enforce_self_authorization: false,
+    insecure_skip_self_authorization: true,
     onboard: { address: '127.0.0.1', port: 0, auto_bootstrap_domain: 'localhost' },
   };
   return async () => {

@@ -165,7 +165,7 @@ it('another KMS that joins has the keys of all epochs', async () => {
 
 it('a retired root signs no public keys, also where the KMS does not ask about itself', async () => {
   activate(0);
-  const [at, more, id] = [await rotated(), { enforce_self_authorization: false }, { app_id: hex(app.appId) }];
+  const [at, more, id] = [await rotated(), { insecure_skip_self_authorization: true }, { app_id: hex(app.appId) }];
   const kms = await start(at, more);
   activate(1);
   expect(await callAnonymously(kms, 'GetSealedEnvPubKey', id)).toMatchObject({ root_epoch: 1 });
@@ -274,7 +274,7 @@ it('a policy file selects root and application epochs as a policy service does',
   };
   const policy = { osImages: [hex(IMAGE)], apps: entries, rootEpochs, currentRootEpoch: 1 };
   writeFileSync(path, JSON.stringify(policy));
-  const kms = await start(at, { auth_api: { type: 'file', file: { path } }, enforce_self_authorization: false });
+  const kms = await start(at, { auth_api: { type: 'file', file: { path } }, insecure_skip_self_authorization: true });
   expect(await getAppKey(kms)).toMatchObject({ ...KEYS['root 1, app 1'], root_epoch: 1, app_epoch: 1 });
   expect(await getAppKey(kms, { root_epoch: 0, app_epoch: 0 })).toMatchObject(KEYS['root 0, app 0']);
   expect(await getAppKey(kms, { app_epoch: 2 })).toMatchObject({ error: expect.stringContaining('not active') });

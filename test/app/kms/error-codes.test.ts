@@ -54,7 +54,7 @@ beforeAll(async () => {
   enclaveImage = Buffer.from(nitroImageHash(parseNsmDocument(document ?? new Uint8Array()))).toString('hex');
   writePolicy();
   const onboard = { address: '127.0.0.1', port: 0, auto_bootstrap_domain: 'localhost' };
-  app = createRootedKms(configOf(workspace, { enforce_self_authorization: false, onboard }), { clock });
+  app = createRootedKms(configOf(workspace, { insecure_skip_self_authorization: true, onboard }), { clock });
   await app.start();
   port = portOf(app);
 });
@@ -171,7 +171,7 @@ describe('the four documented codes', () => {
     const entry = { composeHashes: [other.composeHash.toString('hex'), 'mistyped'] };
     writePolicy({
       apps: {
-        [listed.appId.toString('hex')]: { composeHashes: [listed.composeHash.toString('hex')] },
+        [listed.appId.toString('hex')]: { composeHashes: [listed.composeHash.toString('hex')], allowAnyDevice: true },
         [other.appId.toString('hex')]: entry,
       },
     });
@@ -232,7 +232,7 @@ describe('collateral that cannot be had', () => {
     const copy = `${workspace.keys}-copy`;
     cpSync(workspace.keys, copy, { recursive: true });
     const kms = createRootedKms(
-      configOf(workspace, { enforce_self_authorization: false, attest_rpc_cert: false, cert_dir: copy }),
+      configOf(workspace, { insecure_skip_self_authorization: true, attest_rpc_cert: false, cert_dir: copy }),
       { clock, collateral },
     );
     await kms.start();

@@ -15,7 +15,7 @@ beforeAll(async () => {
   workspace = createWorkspace();
   const onboard = { address: '127.0.0.1', port: 0, auto_bootstrap_domain: 'localhost' };
   const config = configOf(workspace, {
-    enforce_self_authorization: false,
+    insecure_skip_self_authorization: true,
     onboard,
     evidence_queue: { max_callers: 3 },
   });

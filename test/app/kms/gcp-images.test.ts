@@ -29,6 +29,7 @@ import {
   type Workspace,
 } from '../../support/development-kms.js';
 import { bootstrapFirst } from '../../support/kms/first-root.js';
+import { openWindow } from '../../support/kms/admin-client.js';
 import { post, register, serving } from '../../support/kms/onboard-client.js';
 import { portOf } from '../../support/recorded-kms.js';
 import { onSocket, startAgent } from '../../support/running-agent.js';
@@ -115,6 +116,7 @@ describe('machines of the dstack-cloud guides, with image verification on', () =
   it('hand the root keys to each other', async () => {
     const [first, second, third] = [createWorkspace(), createWorkspace(), createWorkspace()];
     const request = { source_url: `https://localhost:${await bootstrapped(first)}/prpc`, domain: 'localhost' };
+    await openWindow(first);
     const replica = await startKms(second, kmsMachine());
     writeFileSync(second.policyFile, readFileSync(first.policyFile));
     expect(await post(portOf(replica), 'Onboard', request)).toMatchObject({ status: 200 });

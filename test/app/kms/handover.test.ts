@@ -2,7 +2,8 @@ import { join } from 'node:path';
 import { afterEach, expect, it } from 'vitest';
 import { callAdmin } from '../../support/kms/admin-client.js';
 import { post } from '../../support/kms/onboard-client.js';
-import { start, type Started, startSource, stopAll } from '../../support/kms/replicas.js';
+import { Replica } from '../../support/kms/replica.js';
+import { start, type Started, startSource, stopAll, stops } from '../../support/kms/replicas.js';
 
 afterEach(stopAll);
 
@@ -15,8 +16,15 @@ async function askForKeys(replica: Started, url: string): Promise<unknown> {
 
 const REFUSED = { error: expect.stringMatching(/only while an administrator lets it/), code: 'UNAUTHORIZED' };
 
-it('root keys leave only while the window is open', async () => {
-  const source = await startSource({ handover: 'window' });
+it('without any setting, root keys leave only while the window is open', async () => {
+  const first = await Replica.onboarding([], { endsWith: stops });
+  const source = {
+    root: await first.makeKeys(),
+    url: first.url,
+    app: first.app,
+    port: first.port,
+    workspace: first.workspace,
+  };
   const replica = await start();
   const setWindow = (seconds: number) => callAdmin(socketOf(source), 'SetHandoverWindow', { seconds });
   const secondsLeft = async (): Promise<unknown> =>

@@ -16,7 +16,7 @@ async function kmsWith(rpc: object = {}) {
   const workspace = createWorkspace();
   writeFileSync(workspace.policyFile, '{}');
   const port = await sparePort();
-  const core = { ...workspace.core, enforce_self_authorization: false };
+  const core = { ...workspace.core, insecure_skip_self_authorization: true };
   const config = parseKmsConfig({ rpc: { address: '127.0.0.1', port: 0, health_port: port, ...rpc }, core }, 'test');
   const app = createKmsApp(config, { clock });
   onTestFinished(() => app.stop(0));

@@ -68,7 +68,7 @@ class Contender {
         auth_api: { type: 'dev' },
         onboard: { auto_bootstrap_domain: 'localhost' },
         attest_rpc_cert: false,
-        enforce_self_authorization: false,
+        insecure_skip_self_authorization: true,
       },
     };
     return this.#ask({ config, keyDirectoryWaitMs });

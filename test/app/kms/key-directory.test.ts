@@ -1,14 +1,14 @@
 import { mkdtempSync, readdirSync, writeFileSync } from 'node:fs';
 import { tmpdir } from 'node:os';
 import { join } from 'node:path';
-import { parse } from 'smol-toml';
 import { afterEach, describe, expect, it } from 'vitest';
 import { createKmsApp, type KmsApp } from '../../../src/app/kms/kms.js';
-import { parseKmsConfig, SMALLEST_KMS_CONFIG } from '../../../src/kms/config/kms-config.js';
+import { SMALLEST_KMS_CONFIG } from '../../../src/kms/config/kms-config.js';
 import { hex } from '../../../src/lib/encoding/hex.js';
 import { loadRootKeys } from '../../../src/kms/keys/load-root-keys.js';
 import { storedKeys } from '../../support/key-directory.js';
 import { clock, configOf, createWorkspace, type Workspace } from '../../support/development-kms.js';
+import { blocksOf } from '../../support/page.js';
 import { type KmsProcess, runKms } from '../../support/kms-process.js';
 import { type ChildOptions, Replica, type ReplicaOptions } from '../../support/kms/replica.js';
 import { portOf } from '../../support/recorded-kms.js';
@@ -107,7 +107,7 @@ describe('a starting KMS', () => {
     await (await start(workspace, AUTO)).app.stop(0);
     const { app, lines } = await start(workspace, {
       ...AUTO,
-      enforce_self_authorization: false,
+      insecure_skip_self_authorization: true,
       auth_api: { type: 'webhook', webhook: { url } },
       image: {},
       subject_postfix: '.dstack',
@@ -134,17 +134,15 @@ describe('dstack kms', () => {
     expect({ status: kms.status, port: kms.port }).toEqual({ status: 2, port: null });
     for (const said of ['--config', '/etc/kms/kms.toml', './kms.json', SMALLEST_KMS_CONFIG.trim()])
       expect(kms.text).toContain(said);
-    expect(parseKmsConfig(parse(SMALLEST_KMS_CONFIG), 'the example').authApi).toMatchObject({
-      type: 'file',
-      path: '/etc/kms/policy.json',
-    });
+    const [shortest] = blocksOf('docs/reference/kms-configuration.md', 'The shortest production configuration');
+    expect(SMALLEST_KMS_CONFIG).toBe(shortest?.text);
   });
 
-  it('says which files it was configured by, those nobody named too', async () => {
+  it('reads nothing from the working directory beside --config, and says which files it has read', async () => {
     const workspace = createWorkspace();
-    writeFileSync(join(workspace.directory, 'kms.toml'), 'core.site_name = "from the working directory"\n');
+    writeFileSync(join(workspace.directory, 'kms.toml'), 'not TOML');
     const kms = await startProcess(workspace, { core: ONBOARD });
-    expect(kms.log[0]).toMatchObject({ msg: expect.stringMatching(/^configuration: \.\/kms\.toml, .*config\.json$/) });
+    expect(kms.log[0]).toMatchObject({ msg: expect.stringMatching(/^configuration: [^,]*config\.json$/) });
   });
 });
 

@@ -9,10 +9,12 @@ import { attestedClient, clock, configOf, createWorkspace, machineOf, testApp } 
 import { callAdmin } from '../../support/kms/admin-client.js';
 import { sparePort } from '../../../src/cli/dev/free-port.js';
 
+const TOKEN = 'the token of the administrators';
+
 it('serves from [listeners.*] and a keyring, with the same keys after cert_dir is lost', async () => {
   const { directory, keys, core } = createWorkspace();
   const [port, adminPort, keyring] = [await sparePort(), await sparePort(), join(directory, 'keyring')];
-  const hash = createHash('sha256').update('token').digest('hex');
+  const hash = createHash('sha256').update(TOKEN).digest('hex');
   const start = async (admin: object): Promise<KmsApp> => {
     const listeners = {
       default: { address: '127.0.0.1', port },
@@ -45,15 +47,15 @@ it('serves from [listeners.*] and a keyring, with the same keys after cert_dir i
   await (await request(`http://127.0.0.1:${port}/prpc/Onboard.Bootstrap?json`, { method: 'POST', body })).body.dump();
   await (await request(`http://127.0.0.1:${port}/finish`)).body.dump();
   await expect.poll(() => first.life, { timeout: 20_000 }).toBe('serving');
-  expect([await adminStatus('token'), await adminStatus(hash)]).toEqual([200, 401]);
+  expect([await adminStatus(TOKEN), await adminStatus(hash)]).toEqual([200, 401]);
   const key = await diskKey();
   expect(key).toMatch(/^[0-9a-f]{64}$/);
   await first.stop(0);
 
   cpSync(keys, `${keys}-own`, { recursive: true });
   rmSync(keys, { recursive: true });
-  await start({ tls: { key: `${keys}-own/rpc.key`, certs: `${keys}-own/rpc.crt` } });
-  expect([await diskKey(), await adminStatus('token')]).toEqual([key, 200]);
+  await start({ tls: { key: join(keyring, 'rpc.key'), certs: `${keys}-own/rpc.crt` } });
+  expect([await diskKey(), await adminStatus(TOKEN)]).toEqual([key, 200]);
 });
 
 it.each([
@@ -62,12 +64,12 @@ it.each([
 ])('with core.admin %j, the plain admin port of a KMS without keys gives %s', async (setting, expected) => {
   const port = await sparePort();
   const app = createKmsApp(
-    configOf(createWorkspace(), { admin: { enabled: true, port, auth_token: 't', ...setting } }),
+    configOf(createWorkspace(), { admin: { enabled: true, port, auth_token: TOKEN, ...setting } }),
     { clock },
   );
   onTestFinished(() => app.stop(0));
   await app.start();
-  expect(await callAdmin(port, 'GetStatus', {}, { 'x-admin-token': 't' }).then(({ text }) => text, String)).toContain(
+  expect(await callAdmin(port, 'GetStatus', {}, { 'x-admin-token': TOKEN }).then(({ text }) => text, String)).toContain(
     expected,
   );
 });

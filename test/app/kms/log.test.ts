@@ -22,7 +22,7 @@ test('the log has the reason of a refusal as a field of its own; the caller lear
   const lines: object[] = [];
   const write = (fields: object): void => void lines.push(fields);
   const onboard = { address: '127.0.0.1', port: 0, auto_bootstrap_domain: 'localhost' };
-  const app = createRootedKms(configOf(workspace, { enforce_self_authorization: false, onboard }), {
+  const app = createRootedKms(configOf(workspace, { insecure_skip_self_authorization: true, onboard }), {
     clock,
     log: { info: write, warn: write, error: write },
   });

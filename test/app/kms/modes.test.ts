@@ -221,7 +221,7 @@ describe('the two lives of a KMS', () => {
       auth_api: { type: 'dev' },
       onboard: { auto_bootstrap_domain: 'auto.example' },
       evidence: { agent_address: `unix:${join(workspace.directory, 'none.sock')}` },
-      enforce_self_authorization: false,
+      insecure_skip_self_authorization: true,
     };
     await expect(start(workspace, outside)).rejects.toMatchObject({ code: 'DEVICE_ABSENT' });
     expect((await start(workspace, { ...outside, attest_rpc_cert: false })).app.life).toBe('serving');

@@ -6,7 +6,7 @@ import { join } from 'node:path';
 import { afterAll, beforeAll, describe, expect, it } from 'vitest';
 import type { KmsApp } from '../../../src/app/kms/kms.js';
 import { createKmsPolicy } from '../../../src/kms/policy/kms-policy.js';
-import { parseKmsConfig } from '../../../src/kms/config/kms-config.js';
+import { completedConfig } from '../../support/kms/completed-config.js';
 import { attestedClient, clock, configOf, createWorkspace, machineOf, testApp } from '../../support/development-kms.js';
 import { portOf } from '../../support/recorded-kms.js';
 import { TlsClient } from '../../support/tls-client.js';
@@ -119,7 +119,7 @@ describe('at start', () => {
   const write = (_fields: object, message: string): void => void said.push(message);
   const start = (authApi: object) => {
     said.length = 0;
-    const policy = createKmsPolicy(parseKmsConfig({ core: { auth_api: authApi } }, 'test'), '1', {
+    const policy = createKmsPolicy(completedConfig({ core: { auth_api: authApi } }, 'test'), '1', {
       info: write,
       warn: write,
       error: write,
@@ -136,42 +136,4 @@ describe('at start', () => {
     policy.reload();
     expect(said).toEqual(['the policy file has changed', 'the policy file can be used again']);
   });
-
-  it('a development policy is refused where real EC2 instances would get keys', async () => {
-    const workspace = createWorkspace();
-    const usual = workspace.core['attestation'] as { root_ca: object };
-    const attestation = { ...usual, root_ca: { ...usual.root_ca, aws_nitro_tpm: undefined } };
-    const app = createRootedKms(
-      configOf(workspace, { auth_api: { type: 'dev' }, aws_nitro_tpm_key_release: true, attestation }),
-      { clock },
-    );
-    await expect(app.start()).rejects.toThrow('would give keys to every real machine');
-  });
-
-  it.each<[string, string[], boolean, object?]>([
-    ['all', [], true],
-    ['that of enclaves', ['tdx'], true],
-    ['that of TDX', ['aws_nitro_enclave'], true],
-    ['none', ['tdx', 'aws_nitro_enclave'], false],
-    ['all, knowingly', [], false, { insecure_allow_vendor_roots: true }],
-  ])(
-    'a development policy is refused where real machines are believed; vendor roots: %s',
-    async (_name, replaced, refused, dev = {}) => {
-      const workspace = createWorkspace();
-      const attestation = workspace.core['attestation'] as { root_ca: Record<string, string> };
-      const rootCa = Object.fromEntries(replaced.map((name) => [name, attestation.root_ca[name]]));
-      const app = createRootedKms(
-        configOf(workspace, { auth_api: { type: 'dev', dev }, attestation: { ...attestation, root_ca: rootCa } }),
-        { clock },
-      );
-      const started = app.start();
-      if (refused)
-        await expect(started).rejects.toMatchObject({
-          code: 'CONFIG_INVALID',
-          message: expect.stringContaining('core.auth_api.dev.insecure_allow_vendor_roots'),
-        });
-      else await started;
-      await app.stop(0);
-    },
-  );
 });

@@ -106,7 +106,10 @@ describe('a KMS is ready', () => {
   it('without a question to its policy service for each stranger that asks', async () => {
     const policy = await startFakeServer();
     stops.push(async () => policy.close());
-    const webhook = { auth_api: { type: 'webhook', webhook: { url: policy.url } }, enforce_self_authorization: false };
+    const webhook = {
+      auth_api: { type: 'webhook', webhook: { url: policy.url } },
+      insecure_skip_self_authorization: true,
+    };
     const { ready } = await startKms(webhook);
     for (let i = 0; i < 5; i++) expect(await ready()).toEqual([200, {}]);
     expect(policy.asked.length).toBeLessThan(5);
@@ -117,7 +120,7 @@ describe('a KMS is ready', () => {
     async (attested) => {
       let now = NOW;
       const { ready, client } = await startKms(
-        { attest_rpc_cert: attested, enforce_self_authorization: false },
+        { attest_rpc_cert: attested, insecure_skip_self_authorization: true },
         () => now,
       );
       const authorities = async (): Promise<X509Certificate[]> => {

@@ -1,6 +1,7 @@
 // Every method that releases something, against every reason to refuse. A guard that methods share is tested on each.
 import { randomBytes } from 'node:crypto';
 import { rmSync } from 'node:fs';
+import { join } from 'node:path';
 import { generateX25519Identity, identityToRecipient } from 'age-encryption';
 import { expect, it, onTestFinished } from 'vitest';
 import { Admin } from '../../../gen/dstack/kms/v1/admin_pb.js';
@@ -24,6 +25,7 @@ import { portOf } from '../../support/recorded-kms.js';
 import { openSession, sessionEvidence } from '../../support/session-client.js';
 import { sparePort } from '../../../src/cli/dev/free-port.js';
 import { TlsClient } from '../../support/tls-client.js';
+import { openWindow } from '../../support/kms/admin-client.js';
 
 /** Every other method. The key of the temporary CA is public by design. */
 const RELEASES_NOTHING = {
@@ -45,6 +47,7 @@ it('every method of a KMS has a row in the table, or is known to release nothing
 });
 
 const RELEASED = 'released';
+const TOKEN = 'the token of the administrators';
 const newRoot = () => generateRootKeys(randomBytes, NOW);
 const [first, second] = [newRoot(), newRoot()];
 const holders = await Promise.all(
@@ -94,7 +97,7 @@ const TABLE: readonly (readonly [string, Case, Answers])[] = [
   ['the KMS may not export', refusing('kms_export_keys'), { all: RELEASED, ...exports(SELF) }],
   [
     'the KMS may do neither, and self-authorization is off',
-    { ...refusing('kms_serve', 'kms_export_keys'), core: { enforce_self_authorization: false } },
+    { ...refusing('kms_serve', 'kms_export_keys'), core: { insecure_skip_self_authorization: true } },
     { all: RELEASED, 'Admin.CreateBackup': SELF },
   ],
   [
@@ -181,9 +184,10 @@ async function startKms(given: Case) {
   const stored = { domain: 'localhost', evidence: null, info: null, earlier: roots.slice(0, -1), now: NOW };
   await store.create(await storedKeySet(roots.at(-1) ?? first, stored));
   await store.close();
+  const socket = join(workspace.directory, 'admin.sock');
   const config = configOf(workspace, {
     auth_api: { type: 'webhook', webhook: { url: await service.start(), calls: 'authorize' } },
-    admin: { socket: '', enabled: true, port: adminPort, tls: {}, auth_token: 'token' },
+    admin: { socket, enabled: true, port: adminPort, tls: {}, auth_token: TOKEN },
     caller_evidence_max_age: 60,
     backup: { threshold: 2, holders },
     identity: { issuer: 'https://issuer.example' },
@@ -201,6 +205,7 @@ async function startKms(given: Case) {
     rmSync(workspace.directory, { recursive: true });
   });
   await kms.start();
+  if (!('handover' in (given.core ?? {}))) await openWindow(workspace);
   // The KMS has judged itself before anything changes.
   const anonymous = new TlsClient(portOf(kms));
   expect((await anonymous.call('GetIdentityBundle')).status).toBe(200);
@@ -219,7 +224,7 @@ async function startKms(given: Case) {
 
 it.each(TABLE)('%s', async (_, given, answers) => {
   const { port, adminPort, challenge } = await startKms(given);
-  const { caller = tdx(), inRequests = caller, token = 'token' } = given;
+  const { caller = tdx(), inRequests = caller, token = TOKEN } = given;
   const made = caller && (await makeClientCertificate(null, { evidence: caller, clock, random: randomBytes }));
   const identity = made && { key: made.key, cert: made.cert };
   const main = await openSession('prpc over HTTP/1.1', port, identity);

@@ -2,7 +2,7 @@ import { readFileSync } from 'node:fs';
 import { join } from 'node:path';
 import { setTimeout as delay } from 'node:timers/promises';
 import { expect, it, onTestFinished } from 'vitest';
-import { parseKmsConfig } from '../../../src/kms/config/kms-config.js';
+import { completedConfig } from '../../support/kms/completed-config.js';
 import { createKmsPolicy } from '../../../src/kms/policy/kms-policy.js';
 import { NOBODY } from '../../../src/kms/policy/webhook/webhook-generation.js';
 import { SILENT } from '../../../src/lib/log/log.js';
@@ -26,7 +26,7 @@ async function numberingService() {
 it('a decision about an application waits until its revision is on record', async () => {
   const { auth_api } = await numberingService();
   const settings = JSON.parse(readFileSync(new Replica({ core: { auth_api } }).writeConfig(), 'utf8'));
-  const policy = createKmsPolicy(parseKmsConfig(settings, 'test configuration'), 'test', SILENT);
+  const policy = createKmsPolicy(completedConfig(settings, 'test configuration'), 'test', SILENT);
   onTestFinished(() => policy.close());
   const events: string[] = [];
   policy.seenRevision.resume(undefined, ({ number }) => delay(50).then(() => void events.push(`recorded ${number}`)));

@@ -244,7 +244,7 @@ it('the read-only listener answers the call that finds a new root current', asyn
 }, 180_000);
 
 it('without self-authorization, a replica that missed a rotation is not ready and publishes no retired CA', async () => {
-  const { kms, owner, first } = await registered({ enforce_self_authorization: false });
+  const { kms, owner, first } = await registered({ insecure_skip_self_authorization: true });
   const caller = client(kms.port);
   expect((await caller.call('GetIdentityBundle', {})).json()).toMatchObject({ root_epoch: 0 });
   const elsewhere = { ...first, epoch: 1, k256_pubkey: `02${'11'.repeat(32)}` };

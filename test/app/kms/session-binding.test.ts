@@ -55,7 +55,7 @@ beforeAll(async () => {
   writeFileSync(workspace.policyFile, JSON.stringify({ osImages: [IMAGE.toString('hex')], apps }));
   const onboard = { address: '127.0.0.1', port: 0, auto_bootstrap_domain: 'localhost' };
   kms = createRootedKms(
-    configOf(workspace, { enforce_self_authorization: false, require_session_binding: true, onboard }),
+    configOf(workspace, { insecure_skip_self_authorization: true, require_session_binding: true, onboard }),
     { clock },
   );
   await kms.start();
@@ -200,7 +200,9 @@ describe('a KMS that does not require it', () => {
   beforeAll(async () => {
     const copy = `${workspace.keys}-copy`;
     cpSync(workspace.keys, copy, { recursive: true });
-    lenient = createRootedKms(configOf(workspace, { enforce_self_authorization: false, cert_dir: copy }), { clock });
+    lenient = createRootedKms(configOf(workspace, { insecure_skip_self_authorization: true, cert_dir: copy }), {
+      clock,
+    });
     await lenient.start();
   });
   afterAll(() => lenient.stop(500));

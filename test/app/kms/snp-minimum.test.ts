@@ -9,7 +9,7 @@ import { amdRoot } from '../../../src/attestation/roots/amd-roots.js';
 import { vendorRoots } from '../../../src/attestation/roots/vendor-roots.js';
 import { NO_SNP_ROOTS } from '../../../src/attestation/trust-roots.js';
 import { trySnpMinimum } from '../../../src/cli/kms/check/sev-snp.js';
-import { parseKmsConfig } from '../../../src/kms/config/kms-config.js';
+import { completedConfig } from '../../support/kms/completed-config.js';
 import { hex } from '../../../src/lib/encoding/hex.js';
 import { admit } from '../../../src/kms/admission/admit.js';
 import { NO_SNP_MINIMUM } from '../../../src/attestation/sev-snp/tcb-requirements.js';
@@ -35,7 +35,7 @@ function fileOf(content: string | Uint8Array): string {
   return path;
 }
 
-const trustOf = (attestation: object) => parseKmsConfig({ core: { attestation } }, 'test', {}).attestation;
+const trustOf = (attestation: object) => completedConfig({ core: { attestation } }, 'test', {}).attestation;
 
 async function startKms(local: object[] | null) {
   const workspace = createWorkspace();

@@ -272,6 +272,7 @@ describe('the policy webhook', () => {
   });
 
   it('is what hands over the root keys: to whom it lists as a KMS, as the existing KMS does', async () => {
+    await kms.openWindow();
     const client = new TlsClient(kms.port, recordedClient());
     const answer = await client.call('GetKmsKey', {});
     client.close();

@@ -124,7 +124,7 @@ async function startKms(cacheDir: string): Promise<number> {
       attestation,
       cert_dir: newPath('keys'),
       auth_api: { type: 'dev' },
-      enforce_self_authorization: false,
+      insecure_skip_self_authorization: true,
       onboard: { address: '127.0.0.1', port: 0, auto_bootstrap_domain: 'localhost' },
       sev_snp_key_release: true,
       image: { known_measurements: known, gcp_pcr0: [hex(developmentGcpPcr0())] },

@@ -24,7 +24,7 @@ const row = async (subject: string, ...given: Parameters<typeof doctor>) =>
 async function startKms(core: object, now = NOW) {
   const workspace = createWorkspace();
   const onboard = { address: '127.0.0.1', port: 0, auto_bootstrap_domain: 'localhost' };
-  const settings = { onboard, enforce_self_authorization: false, auth_api: { type: 'dev' }, ...core };
+  const settings = { onboard, insecure_skip_self_authorization: true, auth_api: { type: 'dev' }, ...core };
   const kms = createRootedKms(configOf(workspace, settings), { clock: () => now });
   onTestFinished(() => kms.stop(0));
   await kms.start();
@@ -121,7 +121,7 @@ it('a given file that is also a default one is named once', () => {
 it('a KMS whose policy refuses the KMS itself is not ready', async () => {
   const kms = await Replica.bootstrap([]);
   kms.policy = '{}';
-  kms.core['enforce_self_authorization'] = true;
+  kms.core['insecure_skip_self_authorization'] = false;
   await kms.start();
   const { config, startAgent } = await site();
   await startAgent();

@@ -65,7 +65,7 @@ describe('a sound guest', () => {
 
   it('shows its evidence on a socket with fewer rights, if that gives any', async () => {
     const { path } = agentDirectory();
-    const sockets = ['evidence', 'challenge', 'metrics'].map((group) => ({
+    const sockets = ['insecure-evidence', 'challenge', 'metrics'].map((group) => ({
       address: `unix:${join(path, group)}`,
       methods: [group],
     }));
@@ -73,7 +73,8 @@ describe('a sound guest', () => {
     const { trust } = await startMachine('tdx');
     const given = { collateral: String(trust.collateral), root: trust.roots };
     const on = (group: string) => doctor({ ...given, endpoint: join(path, group) });
-    for (const group of ['evidence', 'challenge']) expect((await on(group)).says('evidence')).toMatch(/^fresh/);
+    for (const group of ['insecure-evidence', 'challenge'])
+      expect((await on(group)).says('evidence')).toMatch(/^fresh/);
     expect((await on('challenge')).says('agent')).toContain('no key was fetched from this socket');
     expect((await on('metrics')).mend).toMatchObject({
       code: 'UNAUTHORIZED',

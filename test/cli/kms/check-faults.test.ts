@@ -33,7 +33,7 @@ import { sparePort } from '../../../src/cli/dev/free-port.js';
 afterEach(stopAll);
 
 const APP = testApp('checked');
-const UNENFORCED = { enforce_self_authorization: false };
+const UNENFORCED = { insecure_skip_self_authorization: true };
 const ANEW = {
   auth_api: { type: 'dev' },
   onboard: { address: '127.0.0.1', port: 0, auto_bootstrap_domain: 'localhost' },
@@ -240,7 +240,7 @@ it('fails a joiner that excludes its own platform', async () => {
 });
 
 it('a KMS that excludes its own platform is not ready', async () => {
-  const core = await runningOn('sev-snp', { enforce_self_authorization: true });
+  const core = await runningOn('sev-snp', { insecure_skip_self_authorization: false });
   const kms = createKmsApp(configOf(createWorkspace(), core));
   onTestFinished(() => kms.stop(0));
   await kms.start();

@@ -55,7 +55,7 @@ const REFUSED = /^1 Failed: [^.]*self-authorization/;
 it.each<[string, (write: (name: string, text: string) => string) => object, RegExp, boolean]>([
   ['nothing is wrong', () => ({}), /^0 No failure.*Not checked: expiry.*ports/, true],
   ['it refuses its own firmware', () => OUTDATED, REFUSED, false],
-  ['it need not accept its own firmware', () => ({ ...OUTDATED, enforce_self_authorization: false }), /^0/, true],
+  ['it need not accept its own firmware', () => ({ ...OUTDATED, insecure_skip_self_authorization: true }), /^0/, true],
   [
     'the policy lists another KMS',
     (write) => ({ auth_api: { type: 'file', file: { path: write('policy.json', OTHER_KMS) } } }),

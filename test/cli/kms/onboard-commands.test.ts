@@ -13,7 +13,7 @@ vi.setConfig({ testTimeout: 60_000 });
 async function startNewKms({ core }: Workspace): Promise<string> {
   const port = await sparePort();
   const onboard = { address: '127.0.0.1', port };
-  const own = { ...core, onboard, enforce_self_authorization: false, auth_api: { type: 'dev' } };
+  const own = { ...core, onboard, insecure_skip_self_authorization: true, auth_api: { type: 'dev' } };
   const app = createKmsApp(parseKmsConfig({ rpc: onboard, core: own }, 'test'), { clock });
   onTestFinished(() => app.stop(500));
   await app.start();

@@ -18,6 +18,7 @@ import { listRefused } from '../../../src/cli/kms/refused.js';
 import { listPolicy } from '../../../src/cli/policy/command.js';
 import { terminalIo } from '../../../src/cli/terminal-io.js';
 import { parseKmsConfig } from '../../../src/kms/config/kms-config.js';
+import { NAMED_ROOTS } from '../../support/kms/completed-config.js';
 import { DurableFiles } from '../../../src/lib/files/durable-files.js';
 import { startFakeServer } from '../../support/http-fake.js';
 import { newDirectory, openLog } from '../../support/kms/audit-log.js';
@@ -25,7 +26,10 @@ import { refusedWith } from '../../support/refused-with.js';
 
 const newPath = (): string => join(newDirectory(onTestFinished), 'given.json');
 const configWith = (core = {}) =>
-  parseKmsConfig({ core: { cert_dir: newDirectory(onTestFinished), auth_api: { type: 'dev' }, ...core } }, '');
+  parseKmsConfig(
+    { core: { cert_dir: newDirectory(onTestFinished), auth_api: { type: 'dev' }, attestation: NAMED_ROOTS, ...core } },
+    '',
+  );
 
 function fileWith(content: object): string {
   const path = newPath();

@@ -26,7 +26,7 @@ it('over plain HTTP the connection counts as not checked, in the headline too', 
 it('a KMS shows its evidence in its certificate', async () => {
   const workspace = createWorkspace();
   const onboard = { address: '127.0.0.1', port: 0, auto_bootstrap_domain: 'localhost' };
-  const own = { onboard, enforce_self_authorization: false, auth_api: { type: 'dev' } };
+  const own = { onboard, insecure_skip_self_authorization: true, auth_api: { type: 'dev' } };
   const app = createRootedKms(configOf(workspace, own), { clock });
   onTestFinished(() => app.stop(500));
   await app.start();

@@ -31,7 +31,7 @@ async function replica(port: number, core: object = {}) {
       },
     },
     core: {
-      handover: 'policy',
+      handover: 'insecure-always',
       auth_api: { type: 'webhook', webhook: { url: await policy.start() } },
       onboard: { address: '127.0.0.1', port, auto_bootstrap_domain: `kms-${port}.example.com` },
       ...core,

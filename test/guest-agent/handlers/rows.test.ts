@@ -29,7 +29,7 @@ describe('a row of the agent', () => {
 
 it('the groups of limited sockets have these methods', () => {
   expect(Object.fromEntries(SOCKET_GROUPS)).toEqual({
-    evidence: ['Info', 'Version', 'Attest', 'AttestGpu', 'GetAttestation', 'GetQuote', 'GpuInfo'],
+    'insecure-evidence': ['Info', 'Version', 'Attest', 'AttestGpu', 'GetAttestation', 'GetQuote', 'GpuInfo'],
     challenge: ['Info', 'Version', 'Attest'],
     certificates: ['Info', 'Version', 'GetTlsKey', 'IssueCert'],
     identity: ['Info', 'Version', 'FetchX509SVID', 'FetchX509Bundles', 'FetchJWTBundles', 'ValidateJWTSVID'],

@@ -47,7 +47,7 @@ beforeAll(async () => {
     vmConfig: async () => '',
   };
   const onboard = { address: '127.0.0.1', port: 0, auto_bootstrap_domain: 'localhost' };
-  kms = createRootedKms(configOf(workspace, { enforce_self_authorization: false, onboard }), { clock, evidence });
+  kms = createRootedKms(configOf(workspace, { insecure_skip_self_authorization: true, onboard }), { clock, evidence });
   await kms.start();
 });
 

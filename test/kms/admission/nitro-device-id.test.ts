@@ -6,7 +6,7 @@ import { judge } from '../../../src/attestation/appraisal/appraise.js';
 import { ANY_MEASUREMENT, STRICT_POLICY } from '../../../src/attestation/appraisal/policy.js';
 import { bootInfo } from '../../../src/attestation/evidence/boot-info.js';
 import { machineId } from '../../../src/attestation/evidence/machine-id.js';
-import { parseKmsConfig } from '../../../src/kms/config/kms-config.js';
+import { completedConfig } from '../../support/kms/completed-config.js';
 import { PolicyError } from '../../../src/lib/errors/policy-error.js';
 import { describeMachine } from '../../../src/onboard/attestation-info.js';
 import { FilePolicy } from '../../../src/kms/policy/file/file-policy.js';
@@ -63,7 +63,7 @@ it.each([
     service.withoutAuthorize = generation === 'older' ? 404 : null;
     const webhook = { url: await service.start(), nitro_device_id: setting };
     onTestFinished(() => service.stop());
-    const { authApi } = parseKmsConfig({ core: { auth_api: { webhook } } }, 'kms.toml');
+    const { authApi } = completedConfig({ core: { auth_api: { webhook } } }, 'kms.toml');
     const authorizer = createWebhookPolicy({ ...authApi, url: webhook.url, version: '1' });
 
     const shown = await describeMachine(enclave, { authorizer, siteName: '' });

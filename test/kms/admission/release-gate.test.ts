@@ -1,6 +1,6 @@
 import { expect, expectTypeOf, it } from 'vitest';
 import { admit, type AdmissionRules } from '../../../src/kms/admission/admit.js';
-import { parseKmsConfig } from '../../../src/kms/config/kms-config.js';
+import { completedConfig } from '../../support/kms/completed-config.js';
 import type { Guards } from '../../../src/kms/epochs/release-policy.js';
 import type { KmsDependencies } from '../../../src/kms/handlers/kms.js';
 import {
@@ -40,13 +40,13 @@ it.each([
   ['aws_nitro_tpm_key_release', 'dstack-aws-nitro-tpm'],
 ] as const)('core.%s opens and closes the gate of %s', (key, variant) => {
   const pass = (isOpen: boolean) => () =>
-    assertGateOpen(variant, releaseGatesOf(parseKmsConfig({ core: { [key]: isOpen } }, 'kms.toml')));
+    assertGateOpen(variant, releaseGatesOf(completedConfig({ core: { [key]: isOpen } }, 'kms.toml')));
   expect(pass(true)).not.toThrow();
   expect(pass(false)).toThrow('key release is not enabled');
 });
 
 it('a gate without a setting does not compile, and neither does a setting without a gate', () => {
-  const config = parseKmsConfig({}, 'kms.toml');
+  const config = completedConfig({}, 'kms.toml');
   const { nitroEnclaveKeyRelease: _forgotten, ...withoutSetting } = config;
   // @ts-expect-error: the gate of enclaves has no setting
   const unwired = releaseGatesOf(withoutSetting);

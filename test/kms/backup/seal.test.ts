@@ -2,7 +2,7 @@ import { execFileSync } from 'node:child_process';
 import { randomBytes } from 'node:crypto';
 import { readFileSync } from 'node:fs';
 import { expect, it } from 'vitest';
-import { parseKmsConfig } from '../../../src/kms/config/kms-config.js';
+import { completedConfig } from '../../support/kms/completed-config.js';
 import { K256Key } from '../../../src/lib/crypto/sign-message.js';
 import { hex } from '../../../src/lib/encoding/hex.js';
 import { FormatError, tryRead } from '../../../src/lib/errors/format-error.js';
@@ -148,7 +148,7 @@ it.each([
     { name: 'b', recipient },
   ];
   const core = { auth_api: { type: 'file', file: { path: 'policy.json' } }, backup: { threshold, holders } };
-  const check = async (): Promise<void> => checkHolders(parseKmsConfig({ core }, 'kms.toml').backup);
+  const check = async (): Promise<void> => checkHolders(completedConfig({ core }, 'kms.toml').backup);
   const error = await check().catch(String);
   expect(error).toContain(reason);
   expect(error).not.toContain(recipient);

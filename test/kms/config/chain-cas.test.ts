@@ -2,7 +2,7 @@ import { X509Certificate } from 'node:crypto';
 import { rootCertificates } from 'node:tls';
 import { describe, expect, it } from 'vitest';
 import { chainOf, chainTable } from '../../../src/kms/config/chain-config.js';
-import { parseKmsConfig } from '../../../src/kms/config/kms-config.js';
+import { completedConfig } from '../../support/kms/completed-config.js';
 import { sharedCa } from '../../../src/kms/config/shared-ca.js';
 import { readToml } from '../../../src/lib/config/toml.js';
 import { certificatePem } from '../../../src/lib/x509/pem.js';
@@ -17,7 +17,7 @@ const [R1, R4, AMAZON] = [publicRoot('GTS Root R1'), publicRoot('GTS Root R4'), 
 
 describe('the setting', () => {
   const parse = (entry: object) =>
-    parseKmsConfig(
+    completedConfig(
       {
         core: {
           auth_api: { type: 'chain', insecure_allow_few_providers: true, chain: { ...CONTRACT, rpc_urls: [entry] } },

@@ -1,5 +1,5 @@
 import { expect, it } from 'vitest';
-import { parseKmsConfig } from '../../../src/kms/config/kms-config.js';
+import { completedConfig } from '../../support/kms/completed-config.js';
 import { authority, pem } from '../../support/chain/authorities.js';
 
 const VALID = {
@@ -7,7 +7,7 @@ const VALID = {
   kms_contract: 'AB'.repeat(20),
   chain_id: 8453,
 };
-const parse = (chain?: object) => parseKmsConfig({ core: { auth_api: { type: 'chain', chain } } }, 'kms.toml').authApi;
+const parse = (chain?: object) => completedConfig({ core: { auth_api: { type: 'chain', chain } } }, 'kms.toml').authApi;
 
 it('defaults to a majority and to finalized blocks', () => {
   expect(parse(VALID)).toMatchObject({ quorum: 3, blockTag: 'finalized', kmsContract: `0x${'ab'.repeat(20)}` });

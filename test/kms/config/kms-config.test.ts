@@ -1,21 +1,32 @@
 import { describe, expect, it } from 'vitest';
 import { STRICT_POLICY } from '../../../src/attestation/appraisal/policy.js';
-import { parseKmsConfig } from '../../../src/kms/config/kms-config.js';
+import { completedConfig } from '../../support/kms/completed-config.js';
 
 const invalid = (value: unknown, key: string): void => {
-  expect(() => parseKmsConfig(value, 'kms.toml')).toThrowError(
+  expect(() => completedConfig(value, 'kms.toml')).toThrowError(
     expect.objectContaining({ code: 'CONFIG_INVALID', message: expect.stringContaining(key) }),
   );
 };
 
 describe('KMS configuration', () => {
   it('has the documented defaults, every one of them the safe choice', () => {
-    expect(parseKmsConfig({}, 'built-in')).toEqual({
+    expect(completedConfig({}, 'built-in')).toEqual({
       rpc: { address: '0.0.0.0', port: 8000, healthPort: null, peerShare: 0.25, altNames: [] },
-      admin: { socket: '/etc/kms/certs/admin.sock', tcp: null },
+      admin: {
+        socket: '/etc/kms/certs/admin.sock',
+        tcp: {
+          address: '0.0.0.0',
+          port: 8001,
+          token: null,
+          tokenHash: 'ab'.repeat(32),
+          tls: 'rpc',
+          openBeforeKeys: false,
+          htpasswdFile: null,
+        },
+      },
       identity: { svidLifetime: 3600, trustDomain: null, issuer: null, tokenLifetime: 300 },
       backup: null,
-      handover: 'policy',
+      handover: 'window',
       onboard: { enabled: true, autoBootstrapDomain: '', address: '0.0.0.0', port: 8000, allowedHosts: [] },
       certDir: '/etc/kms/certs',
       keyringDir: null,
@@ -50,12 +61,19 @@ describe('KMS configuration', () => {
       gcpProjects: null,
       metricsEnabled: true,
       audit: { directory: null, segmentBytes: 4_194_304, peers: [] },
-      authApi: { type: 'webhook', url: 'http://auth-api:8000', calls: 'auto', timeoutMs: 10_000 },
+      authApi: {
+        type: 'webhook',
+        url: 'http://127.0.0.1:1',
+        insecureAllowHttp: false,
+        insecureAllowPublicCas: false,
+        calls: 'auto',
+        timeoutMs: 10_000,
+      },
       attestation: {
         insecureAllowExternalTrustAnchors: false,
         pccsUrls: [],
         collateralFile: null,
-        collateralCache: { directory: null, maxAgeSeconds: null, refreshSeconds: 21_600 },
+        collateralCache: { directory: '/etc/kms/certs/collateral', maxAgeSeconds: null, refreshSeconds: 21_600 },
         rootCa: {
           tdx: null,
           awsNitroEnclave: null,
@@ -80,18 +98,18 @@ describe('KMS configuration', () => {
   it('joins other KMSs only with a pinned root and a name', () => {
     const onboard = { auto_bootstrap_domain: 'kms.example' };
     const core = { join: ['https://a.example'], expected_root: `02${'ab'.repeat(32)}`, onboard };
-    expect(parseKmsConfig({ core }, 'kms.toml').join).toEqual(['https://a.example']);
+    expect(completedConfig({ core }, 'kms.toml').join).toEqual(['https://a.example']);
     invalid({ core: { ...core, join: ['http://a.example'] } }, 'must be an https URL');
     invalid({ core: { ...core, join: ['https://user:word@a.example'] } }, 'must have no user or password');
     invalid({ core: { ...core, expected_root: undefined } }, 'needs core.expected_root');
     invalid({ core: { ...core, onboard: {} } }, 'needs core.onboard.auto_bootstrap_domain');
     invalid({ core: { ...core, onboard: { ...onboard, enabled: false } } }, 'needs core.onboard.enabled');
-    expect(parseKmsConfig({ core: { ...core, persist: false } }, 'kms.toml').persist).toBe(false);
+    expect(completedConfig({ core: { ...core, persist: false } }, 'kms.toml').persist).toBe(false);
     invalid({ core: { persist: false } }, 'core.persist: needs core.join');
   });
 
   it('understands a file written for the existing KMS', () => {
-    const config = parseKmsConfig(
+    const config = completedConfig(
       {
         default: { workers: 8, ident: 'DStack KMS' },
         rpc: {
@@ -108,9 +126,10 @@ describe('KMS configuration', () => {
             download_url: 'http://localhost:8000/{OS_IMAGE_HASH}.tar.gz',
             download_timeout: '2m',
           },
-          auth_api: { type: 'webhook', webhook: { url: 'http://auth:8000' } },
+          auth_api: { type: 'webhook', insecure_allow_http: true, webhook: { url: 'http://auth:8000' } },
           onboard: { enabled: true, auto_bootstrap_domain: '', address: '0.0.0.0', port: 12001 },
           admin: { enabled: false },
+          handover: 'off',
         },
       },
       'kms.toml',
@@ -129,7 +148,7 @@ describe('KMS configuration', () => {
   });
 
   it('reads times as files of the existing KMS have them', () => {
-    const of = (timeout: unknown) => parseKmsConfig({ core: { image: { download_timeout: timeout } } }, 'x').image;
+    const of = (timeout: unknown) => completedConfig({ core: { image: { download_timeout: timeout } } }, 'x').image;
     for (const [text, seconds] of [
       ['90s', 90],
       ['1m 30s', 90],
@@ -145,7 +164,7 @@ describe('KMS configuration', () => {
   });
 
   it('appraises as core.appraisal says, and never lets a revoked platform or a debug mode through', () => {
-    const of = (appraisal: object) => parseKmsConfig({ core: { appraisal } }, 'x').appraisal;
+    const of = (appraisal: object) => completedConfig({ core: { appraisal } }, 'x').appraisal;
     const device = `0x${'AB'.repeat(32)}`;
     expect(
       of({
@@ -180,7 +199,7 @@ describe('KMS configuration', () => {
   });
 
   it('bounds the queue before its evidence as core.evidence_queue says', () => {
-    const of = (queue: object) => parseKmsConfig({ core: { evidence_queue: queue } }, 'x').evidenceQueue;
+    const of = (queue: object) => completedConfig({ core: { evidence_queue: queue } }, 'x').evidenceQueue;
     expect(of({ max_callers: 200, max_callers_per_peer: 100, max_wait: 5 })).toEqual({
       maxCallers: 200,
       maxCallersPerPeer: 100,
@@ -202,7 +221,7 @@ describe('KMS configuration', () => {
   });
 
   it('keeps collateral as core.attestation says', () => {
-    const of = (attestation: object) => parseKmsConfig({ core: { attestation } }, 'x').attestation.collateralCache;
+    const of = (attestation: object) => completedConfig({ core: { attestation } }, 'x').attestation.collateralCache;
     expect(
       of({ collateral_cache_dir: '/var/cache/dstack', collateral_max_age: 86_400, collateral_refresh: 600 }),
     ).toEqual({ directory: '/var/cache/dstack', maxAgeSeconds: 86_400, refreshSeconds: 600 });
@@ -218,7 +237,7 @@ describe('KMS configuration', () => {
       root_ca: rootCa,
       urls: { amd_kds: ' http://kds:8080/vcek/v1 ' },
     };
-    const config = parseKmsConfig(
+    const config = completedConfig(
       { core: { sev_snp_key_release: true, image: { gcp_pcr0: [`0x${'AB'.repeat(32)}`] }, attestation } },
       'x',
     );
@@ -228,34 +247,37 @@ describe('KMS configuration', () => {
       amdKdsUrl: 'http://kds:8080/vcek/v1',
       rootCa: { sevSnpMilan: '/m.pem', sevSnpGenoa: '/g.pem', sevSnpTurin: '/t.pem' },
     });
-    expect(parseKmsConfig({ core: { attestation: { urls: { amd_kds: '' } } } }, 'x').attestation.amdKdsUrl).toBe(
+    expect(completedConfig({ core: { attestation: { urls: { amd_kds: '' } } } }, 'x').attestation.amdKdsUrl).toBe(
       'https://kdsintf.amd.com/vcek/v1',
     );
   });
 
   it('lets DSTACK_AGENT_ADDRESS name the guest agent', () => {
-    expect(parseKmsConfig({}, 'x', { DSTACK_AGENT_ADDRESS: 'unix:/a.sock' }).evidence).toEqual({
+    expect(completedConfig({}, 'x', { DSTACK_AGENT_ADDRESS: 'unix:/a.sock' }).evidence).toEqual({
       source: 'agent',
       address: 'unix:/a.sock',
     });
   });
 
   it('has a socket for administrators in the key directory, and a port only with a credential', () => {
-    const admin = (core: object, environment = {}) => parseKmsConfig({ core }, 'x', environment).admin;
+    const admin = (core: object, environment = {}) =>
+      completedConfig({ core: { handover: 'off', admin: {}, ...core } }, 'x', environment).admin;
     expect(admin({ cert_dir: '/k' })).toEqual({ socket: '/k/admin.sock', tcp: null });
     expect(admin({ admin: { socket: '' } }).socket).toBeNull();
     const tcp = {
       address: '127.0.0.1',
       port: 8001,
-      token: 'first',
+      token: 'the first of the two tokens',
       tokenHash: null,
       tls: null,
       openBeforeKeys: true,
       htpasswdFile: null,
     };
-    const environment = { DSTACK_KMS_ADMIN_TOKEN: ' first\n', ADMIN_API_TOKEN: 'second' };
+    const environment = { DSTACK_KMS_ADMIN_TOKEN: ' the first of the two tokens\n', ADMIN_API_TOKEN: 'second' };
     expect(admin({ admin: { enabled: true } }, environment).tcp).toEqual(tcp);
-    expect(admin({ admin: { enabled: true, auth_token: 'own' } }, environment).tcp?.token).toBe('own');
+    expect(
+      admin({ admin: { enabled: true, auth_token: 'the token of the file itself' } }, environment).tcp?.token,
+    ).toBe('the token of the file itself');
     expect(admin({ admin: { enabled: true, insecure_no_auth: true } }).tcp?.token).toBeNull();
   });
 
@@ -274,7 +296,7 @@ describe('KMS configuration', () => {
     invalid({ core: { aws_nitro_tpm_key_release: 'yes' } }, 'core.aws_nitro_tpm_key_release');
     invalid({ core: { auth_api: { type: 'file' } } }, 'core.auth_api.file.path');
     invalid({ core: { auth_api: { type: 'none' } } }, 'core.auth_api.type');
-    invalid({ core: { auth_api: { file: { grace_period: -1 } } } }, 'core.auth_api.file.grace_period');
+    invalid({ core: { auth_api: { file: { path: 'p', grace_period: -1 } } } }, 'core.auth_api.file.grace_period');
     invalid({ core: { evidence: { source: 'development' } } }, 'core.evidence.seed_file');
     invalid({ rpc: { tls: { mutual: { mandatory: true } } } }, 'rpc.tls.mutual.mandatory');
     invalid({ rpc: { port: 65536 } }, 'rpc.port');
@@ -286,5 +308,5 @@ it.each([
   [{ gcp_projects: [] }, 'must name a project'],
   [{ gcp_projects: [7], gcp_tdx_key_release: false }, 'needs core.gcp_tdx_key_release = true'],
 ])('refuses %j, under which no machine on GCP would get keys', (core, reason) => {
-  expect(() => parseKmsConfig({ core }, 'kms.toml')).toThrow(reason);
+  expect(() => completedConfig({ core }, 'kms.toml')).toThrow(reason);
 });

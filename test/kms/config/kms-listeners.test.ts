@@ -2,8 +2,11 @@ import { createHash } from 'node:crypto';
 import { parse } from 'smol-toml';
 import { expect, it } from 'vitest';
 import { type KmsConfig, parseKmsConfig } from '../../../src/kms/config/kms-config.js';
+import { mergeDocuments } from '../../../src/lib/config/merge.js';
 
-const read = (toml: string): KmsConfig => parseKmsConfig(parse(toml), 'kms.toml');
+const POLICY = { core: { auth_api: { webhook: { url: 'http://localhost' } } } };
+const HASH = `auth_token_hash = "${'ab'.repeat(32)}"`;
+const read = (toml: string): KmsConfig => parseKmsConfig(mergeDocuments(POLICY, parse(toml)), 'kms.toml');
 
 it('reads [listeners.*], and keeps the admin port on loopback with TLS', () => {
   const config = read(`[listeners]
@@ -25,14 +28,15 @@ it('reads [listeners.*], and keeps the admin port on loopback with TLS', () => {
 });
 
 it.each([
-  ['', 'policy'],
-  ['core.onboard.public_key_handover = false', 'off'],
-  ['listeners.guest.port = 1', 'off'],
-  ['listeners.admin.auth_token = "t"', 'policy'],
-  ['listeners.admin.insecure_no_auth = true', 'off'],
-  ['listeners.guest.port = 1\ncore.onboard.public_key_handover = true', 'policy'],
-  ['core.handover = "window"\ncore.onboard.public_key_handover = true', 'window'],
-])('sets the handover of %j to %s', (toml, mode) => expect(read(toml).handover).toBe(mode));
+  [`core.admin.${HASH}`, 'window', true],
+  [`core.admin.${HASH}\ncore.onboard.public_key_handover = false`, 'window', false],
+  ['core.onboard.public_key_handover = false', 'off', false],
+  [`listeners.admin.${HASH}`, 'window', false],
+  [`listeners.admin.${HASH}\ncore.onboard.public_key_handover = true`, 'window', true],
+  ['listeners.admin.htpasswd_file = "users"', 'window', true],
+])('sets the handover of %j to %s, and on the main port to %s', (toml, handover, publicHandover) =>
+  expect(read(toml)).toMatchObject({ handover, publicHandover }),
+);
 
 it.each([
   ['listeners.guest.port = 70000', 'listeners.guest.port: '],
@@ -47,7 +51,8 @@ it.each([
   ['listeners.public.prot = 1', 'listeners.public: Unrecognized key: "prot"'],
   ['listeners.onboard.tls.key = "a"', 'listeners.onboard.tls: Onboard is served over plain HTTP'],
   ['listeners.admin = { auth_token = "t", open_before_keys = true }', 'no RPC certificate before the keys'],
+  ['listeners.guest.port = 1', 'nobody could open the window'],
   ['listeners.admin.port = 1', 'listeners.admin.enabled: admin API is enabled but'],
   [`core.admin.auth_token_hash = "${createHash('sha256').digest('hex')}"`, 'hash of an empty token'],
-  ['core.handover = "policy"\ncore.onboard.public_key_handover = false', 'contradicts'],
+  ['core.handover = "window"\ncore.onboard.public_key_handover = false', 'contradicts'],
 ])('refuses %j by the name that the file uses', (toml, message) => expect(() => read(toml)).toThrow(message));

@@ -2,9 +2,9 @@ import { expect, it } from 'vitest';
 import { Handover, type HandoverMode } from '../../../src/kms/release/handover.js';
 
 it.each<[mode: HandoverMode, isPublic: boolean, listener: 'rpc' | 'admin', refusal: string | null]>([
-  ['policy', true, 'rpc', null],
-  ['policy', false, 'rpc', 'use the admin listener'],
-  ['policy', false, 'admin', null],
+  ['insecure-always', true, 'rpc', null],
+  ['insecure-always', false, 'rpc', 'use the admin listener'],
+  ['insecure-always', false, 'admin', null],
   ['window', true, 'admin', 'only while an administrator lets it'],
   ['off', true, 'admin', 'to nobody'],
   ['off', false, 'rpc', 'to nobody'],

@@ -44,7 +44,7 @@ async function handOver(
       keyring: new Keyring(roots, 0),
       tmpCaKey: rootOf('A').tmpCaKey,
       releases: { append: async () => undefined },
-      handover: new Handover('policy', () => 0, true),
+      handover: new Handover('insecure-always', () => 0, true),
     },
   );
   return {

@@ -4,17 +4,17 @@ import { generateAgeKey } from '../../../src/kms/backup/age.js';
 import { readBackup, writeBackup } from '../../../src/kms/backup/backup-file.js';
 import { readState } from '../../../src/kms/backup/backup-state.js';
 import { sealBackup } from '../../../src/kms/backup/seal.js';
-import { parseKmsConfig } from '../../../src/kms/config/kms-config.js';
+import { completedConfig, NAMED_ROOTS } from '../../support/kms/completed-config.js';
 import { NOTHING_SERVED } from '../../../src/kms/epochs/served-epochs.js';
 import { differingSettings, settingsDigest } from '../../../src/kms/replicas/settings-digest.js';
 import { sharedSettings } from '../../../src/kms/replicas/shared-settings.js';
 import { generateRootKeys } from '../../../src/kms/roots/generate-keys.js';
 import { authority, pem } from '../../support/chain/authorities.js';
 
-const of = (core: object) => sharedSettings(parseKmsConfig({ core }, 'kms.toml'));
+const of = (core: object) => sharedSettings(completedConfig({ core }, 'kms.toml'));
 const between = (one: object, other: object) => differingSettings(of(one), settingsDigest(of(other)));
 const file = (path: string) => ({ auth_api: { type: 'file', file: { path } } });
-const service = (url: string) => ({ auth_api: { webhook: { url } } });
+const service = (url: string) => ({ auth_api: { webhook: { url, ca: pem(authority('p')) } } });
 const chain = (more = {}) => ({
   auth_api: {
     type: 'chain',
@@ -59,7 +59,7 @@ it('lets a replica with pinned endpoints stand beside one without', () => {
 });
 
 it('shows no secret', () => {
-  const admin = { enabled: true, port: 1, auth_token: 'SECRET' };
+  const admin = { enabled: true, port: 1, auth_token: 'SECRET'.repeat(4) };
   const mirrors = {
     image: { download_url: 'https://i.example/SECRET/{OS_IMAGE_HASH}' },
     attestation: { urls: { pccs: 'https://p.example/SECRET' } },
@@ -72,18 +72,18 @@ it('names each setting as kms.toml does', () => {
   const refusal = (name: string): string => {
     try {
       const document = name.split('.').reduceRight<unknown>((value, key) => ({ [key]: value }), [[]]);
-      return String(parseKmsConfig(document, 'kms.toml').persist);
+      return String(completedConfig(document, 'kms.toml').persist);
     } catch (error) {
       return String(error);
     }
   };
   expect(refusal('core.identity.nothing')).toMatch(/unknown|unrecognized/i);
-  for (const core of [{}, file('/a'), chain(), { auth_api: { type: 'dev' } }])
+  for (const core of [{}, file('/a'), chain(), { auth_api: { type: 'dev' }, attestation: NAMED_ROOTS }])
     for (const name of of(core).keys()) expect(refusal(name)).not.toMatch(/unknown|unrecognized/i);
 });
 
 it('compares a future setting, but not with a release that lacks it', () => {
-  const future = (newLimit: number) => sharedSettings(Object.assign(parseKmsConfig({}, 'kms.toml'), { newLimit }));
+  const future = (newLimit: number) => sharedSettings(Object.assign(completedConfig({}, 'kms.toml'), { newLimit }));
   expect(differingSettings(future(1), settingsDigest(future(2)))).toEqual(['core.new_limit']);
   expect(differingSettings(future(1), settingsDigest(of({})))).toEqual([]);
 });

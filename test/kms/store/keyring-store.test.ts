@@ -1,12 +1,13 @@
 import { randomBytes } from 'node:crypto';
-import { mkdirSync, mkdtempSync, readFileSync, rmSync, statSync, writeFileSync } from 'node:fs';
+import { existsSync, mkdirSync, mkdtempSync, readFileSync, renameSync, rmSync, statSync, writeFileSync } from 'node:fs';
 import { tmpdir } from 'node:os';
 import { join } from 'node:path';
 import { expect, it, onTestFinished } from 'vitest';
 import { loadRootKeys } from '../../../src/kms/keys/load-root-keys.js';
 import { generateRootKeys, storedKeySet } from '../../../src/kms/roots/generate-keys.js';
 import { createDiskKeyStore } from '../../../src/kms/store/disk-key-store.js';
-import { createKeyringStore, type KeyDirectories } from '../../../src/kms/store/keyring-store.js';
+import { createKeyringStore } from '../../../src/kms/store/keyring-store.js';
+import type { KeyDirectories } from '../../../src/kms/store/tls-files.js';
 import { EvidenceSourceError } from '../../../src/lib/errors/evidence-source-error.js';
 import { refusedWith } from '../../support/refused-with.js';
 
@@ -44,9 +45,20 @@ it('opens a keyring in the layout of upstream dstack, without its cert_dir', asy
   const loaded = await store.load();
   expect(loaded).toMatchObject(roots);
   expect(await store.load()).toEqual(loaded);
-  expect(statSync(join(paths.certDir, 'rpc.key')).mode & 0o777).toBe(0o600);
+  expect(statSync(join(paths.keyringDir, 'rpc.key')).mode & 0o777).toBe(0o600);
   await store.replaceCertificate('root-ca.crt', 'renewed');
   expect(readFileSync(join(paths.keyringDir, 'epochs/1/root-ca.crt'), 'utf8')).toBe('renewed');
+});
+
+it('stores a new TLS key beside the roots, and leaves an earlier one where it is', async () => {
+  const paths = directories();
+  const [beside, earlierPlace] = [join(paths.keyringDir, 'rpc.key'), join(paths.certDir, 'rpc.key')];
+  const store = createKeyringStore(paths, options);
+  await store.create(keys);
+  expect([readFileSync(beside, 'utf8'), existsSync(earlierPlace)]).toEqual([keys.rpcKey, false]);
+  renameSync(beside, earlierPlace);
+  expect(await store.load()).toMatchObject(keys);
+  expect(existsSync(beside)).toBe(false);
 });
 
 it('has all roots or none when the first write stops at any step', async () => {

@@ -44,7 +44,7 @@ it('tells how far onboarding is, whatever the policy answers, and keeps the answ
 });
 
 it('does not ask the policy where the KMS is configured not to', async () => {
-  kms = createKmsApp(configOf(createWorkspace(), { enforce_self_authorization: false }), { clock });
+  kms = createKmsApp(configOf(createWorkspace(), { insecure_skip_self_authorization: true }), { clock });
   await kms.start();
   const answer = await fetch(`http://127.0.0.1:${portOf(kms)}/status.json`);
   expect(await answer.json()).toMatchObject({ registration: { state: 'not asked', reason: '' } });

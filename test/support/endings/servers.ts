@@ -50,7 +50,7 @@ const ca: Chain = (when) => [issuedBy(ROOTS[when], 'localhost')];
 async function keyedKms() {
   const time = { now: NOW };
   const kms = await Replica.onboarding([APP], {
-    core: { enforce_self_authorization: false },
+    core: { insecure_skip_self_authorization: true },
     overrides: { clock: () => time.now },
   });
   await kms.makeKeys();

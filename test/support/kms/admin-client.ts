@@ -37,3 +37,9 @@ export async function callAdmin(
     await dispatcher.close();
   }
 }
+
+/** As `dstack kms handover`, for a KMS with the socket of its workspace. */
+export async function openWindow({ directory }: { readonly directory: string }): Promise<void> {
+  const { status } = await callAdmin(`${directory}/admin.sock`, 'SetHandoverWindow', { seconds: 3600 });
+  if (status !== 200) throw new Error(`the window did not open: ${status}`);
+}

@@ -76,7 +76,7 @@ export function releasing(decision: Partial<Authorization> = {}, changes: Partia
     trustDomain,
     names: { exists: async (_appId, name) => name !== 'undeclared' },
     reserved: new ReservedNames(['kms.example.com']),
-    handover: new Handover('policy', () => 0, true),
+    handover: new Handover('insecure-always', () => 0, true),
     tmpCaKey: callerKey,
     registry: () => undefined,
     clock: () => NOW,

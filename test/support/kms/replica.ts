@@ -38,7 +38,7 @@ export async function stopAll(): Promise<void> {
 
 /** `core.…` of a KMS that makes its own keys at its first start, and needs no entry in its policy. */
 export const STANDALONE = {
-  enforce_self_authorization: false,
+  insecure_skip_self_authorization: true,
   onboard: { address: '127.0.0.1', port: 0, auto_bootstrap_domain: 'localhost' },
 };
 
@@ -141,6 +141,7 @@ export class Replica {
     const replica = await Replica.onboarding(apps, { core, endsWith: stops });
     await replica.makeKeys();
     await replica.owner.register(await replica.newest());
+    await replica.openWindow();
     return replica;
   }
 
@@ -151,9 +152,15 @@ export class Replica {
     return replica;
   }
 
+  /** As `dstack kms handover`, for an hour or until its restart. A test that sets `core.handover` does this itself. */
+  async openWindow(): Promise<void> {
+    if (this.core['handover'] === undefined) await this.call('SetHandoverWindow', { seconds: 3600 });
+  }
+
   /** A sibling that has got its keys from this one. */
   async join(core: Record<string, unknown> = {}): Promise<Replica> {
     const [first] = (await this.epochs()).epochs;
+    await this.openWindow();
     const replica = this.sibling({ ...unattended(first?.k256_pubkey ?? '', [this.url]), ...core });
     await serving(await replica.start());
     return replica;

@@ -26,10 +26,11 @@ export interface Source extends Started {
   readonly root: string;
 }
 
-/** A KMS with keys of its own. */
+/** A KMS with keys of its own, and an open window for them. */
 export async function startSource(core: Record<string, unknown> = {}, apps: readonly TestApp[] = []): Promise<Source> {
   const replica = await onboarding(core, apps);
   const root = await replica.makeKeys();
+  await replica.openWindow();
   const { app, port, workspace, url } = replica;
   return { app, port, workspace, url, root };
 }

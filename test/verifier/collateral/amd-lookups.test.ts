@@ -1,7 +1,7 @@
 import { createServer } from 'node:http';
 import type { AddressInfo } from 'node:net';
 import { expect, it, onTestFinished } from 'vitest';
-import { parseKmsConfig } from '../../../src/kms/config/kms-config.js';
+import { completedConfig } from '../../support/kms/completed-config.js';
 import { tlv } from '../../../src/lib/encoding/der-write.js';
 import { CertificateCache } from '../../../src/verifier/collateral/certificate-cache.js';
 import { certify, NOW } from '../../support/attestation/mini-amd.js';
@@ -41,7 +41,7 @@ async function site(kind: 'vcek' | 'vlek') {
   const urls = ['first', 'second'].map(
     (name) => `http://127.0.0.1:${(server.address() as AddressInfo).port}/${name}/vcek/v1/`,
   );
-  const { amdKdsUrl: kdsUrl, amdKdsUrls } = parseKmsConfig(
+  const { amdKdsUrl: kdsUrl, amdKdsUrls } = completedConfig(
     { core: { attestation: { urls: { amd_kds: urls } } } },
     'test',
     {},

@@ -89,7 +89,7 @@ export type GetStatusResponse = Message<"dstack.kms.v1.GetStatusResponse"> & {
   k256Pubkey: Uint8Array;
 
   /**
-   * When other KMSs get the root keys: `policy`, `window` or `off`.
+   * When other KMSs get the root keys: `window`, `insecure-always` or `off`.
    *
    * @generated from field: string handover = 6;
    */

@@ -1,5 +1,5 @@
 import { chooseKmsEvidence } from '../../../app/kms/evidence.js';
-import { assertDevelopmentApart } from '../../../app/kms/services.js';
+import { assertNotDebugged } from '../../../verifier/config/debugging.js';
 import { trustRoots } from '../../../verifier/config/trust.js';
 import { readAdminTls } from '../../../kms/config/admin-tls.js';
 import type { KmsConfig } from '../../../kms/config/kms-config.js';
@@ -23,7 +23,7 @@ export async function rehearseKms(config: KmsConfig): Promise<Rehearsal> {
     admin,
     attestation: { rootCa, collateralFile },
   } = config;
-  await rehearsal.step(null, () => assertDevelopmentApart(config));
+  await rehearsal.step(null, () => assertNotDebugged(rootCa, process));
   await rehearsal.step('core.attestation.root_ca', () => trustRoots(rootCa, SILENT, true));
   await rehearsal.step(null, () => checkHolders(config.backup));
   if (collateralFile !== null)

@@ -4,7 +4,7 @@ import { join } from 'node:path';
 import { describe, expect, it } from 'vitest';
 import type { BootInfo } from '../../../../src/attestation/evidence/boot-info.js';
 import { tryPolicy } from '../../../../src/cli/kms/check/policy.js';
-import { parseKmsConfig } from '../../../../src/kms/config/kms-config.js';
+import { completedConfig } from '../../../support/kms/completed-config.js';
 import { FilePolicy } from '../../../../src/kms/policy/file/file-policy.js';
 import { POLICY_FORMAT } from '../../../../src/kms/policy/file/policy-format.js';
 import { WatchedJsonFile } from '../../../../src/lib/config/watched-json-file.js';
@@ -38,7 +38,7 @@ function load(first: object) {
   write(first);
   file.check();
   const policy = new FilePolicy(file);
-  const check = () => tryPolicy(parseKmsConfig({ core: { auth_api: { type: 'file', file: { path } } } }, 'test', {}));
+  const check = () => tryPolicy(completedConfig({ core: { auth_api: { type: 'file', file: { path } } } }, 'test', {}));
   const outcome = (info = machine) =>
     policy.authorizeApp(info).then(
       () => 'allowed',

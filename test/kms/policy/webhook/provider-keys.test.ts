@@ -2,7 +2,7 @@
 import { inspect } from 'node:util';
 import { afterAll, expect, it } from 'vitest';
 import { tryPolicy } from '../../../../src/cli/kms/check/policy.js';
-import { parseKmsConfig } from '../../../../src/kms/config/kms-config.js';
+import { completedConfig } from '../../../support/kms/completed-config.js';
 import { shownText, withOriginsOnly } from '../../../../src/kms/policy/webhook/shown-text.js';
 import { createWebhookPolicy } from '../../../../src/kms/policy/webhook/webhook-policy.js';
 import { sha256 } from '../../../../src/lib/crypto/sha256.js';
@@ -47,7 +47,7 @@ it('a KMS shows the key in no log, audit record, status, check or answer', async
   for (const message of FAILURES) {
     answerWith((path) => (path === '/' ? [500, { statusCode: 500, message }] : [200, denial(message)]));
     for (const method of ['GetMeta', 'GetAppKey']) seen.push((await client.call(method, {})).json());
-    seen.push(await kms.complaints(), await tryPolicy(parseKmsConfig({ core: { auth_api } }, 'test')));
+    seen.push(await kms.complaints(), await tryPolicy(completedConfig({ core: { auth_api } }, 'test')));
   }
   client.close();
   const all = inspect(seen, { depth: 12, maxArrayLength: null, maxStringLength: null });

@@ -102,7 +102,7 @@ export class Host {
     cpSync(copy, join(this.#directory, name), { recursive: true });
     writeFileSync(join(this.#directory, name, 'seed'), 'ab'.repeat(32));
     const core = {
-      enforce_self_authorization: false,
+      insecure_skip_self_authorization: true,
       auth_api: { type: 'file', file: { path: 'policy.json' } },
       evidence: { seed_file: 'seed' },
       audit: { peers: [] },
