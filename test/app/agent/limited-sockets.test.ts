@@ -161,7 +161,7 @@ describe('a challenge', () => {
 
 describe('what such a socket shows of itself', () => {
   it('reflection: its methods, and their messages', async () => {
-    const { path } = await start(['GetQuote', 'GetKey', 'Version']);
+    const { path } = await start(['Sign', 'Version']);
     const nodeOptions = { createConnection: () => createConnection(path) };
     const client = createClient(ServerReflection, createGrpcTransport({ baseUrl: 'http://localhost', nodeOptions }));
     const file = async (value: string) => {
@@ -176,8 +176,8 @@ describe('what such a socket shows of itself', () => {
       return null;
     };
     const shown = await file(GuestAgent.typeName);
-    expect(shown?.service.flatMap(({ method }) => method.map(({ name }) => name))).toEqual(['GetQuote', 'Version']);
-    expect(shown?.messageType.map(({ name }) => name)).toEqual(['RawQuoteArgs', 'GetQuoteResponse', 'WorkerVersion']);
+    expect(shown?.service.flatMap(({ method }) => method.map(({ name }) => name))).toEqual(['Sign', 'Version']);
+    expect(shown?.messageType.map(({ name }) => name)).toEqual(['SignRequest', 'SignResponse', 'WorkerVersion']);
     expect(await file(`${GuestAgent.typeName}.GetKey`)).toBeNull();
     expect(await file(GuestAgent.method.getKey.input.typeName)).toBeNull();
   });
