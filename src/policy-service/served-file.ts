@@ -1,5 +1,6 @@
 import { isDeepStrictEqual } from 'node:util';
 import type { BootInfo } from '../attestation/evidence/boot-info.js';
+import { allowedPlatforms } from '../attestation/platform-rules.js';
 import { MalformedRules } from '../lib/errors/policy-error.js';
 import type { Authorization } from '../kms/admission/app-authorizer.js';
 import { isDenial } from '../kms/admission/denial.js';
@@ -27,7 +28,7 @@ export class ServedFile {
 
   constructor(file: PolicySource) {
     this.#file = file;
-    this.#policy = new FilePolicy(file);
+    this.#policy = new FilePolicy(file, 'service');
   }
 
   assertWhole(): void {
@@ -83,6 +84,11 @@ export class ServedFile {
   /** For a KMS with the calls of kms/policy/webhook/file-calls.ts. */
   async decide(question: Question): Promise<object> {
     const entry = this.#entryOf(question);
+    const namesPlatforms = typeof entry === 'object' ? allowedPlatforms(entry) !== null : undefined;
+    return { ...(await this.#decide(question, entry)), namesPlatforms };
+  }
+
+  async #decide(question: Question, entry: AppRules | string | undefined): Promise<object> {
     try {
       // A KMS refuses a member of `allowed` that it does not know. The revision stands beside it.
       return { allowed: { ...(await this.#authorize(question)), policyRevision: undefined } };

@@ -1,4 +1,5 @@
 import { expect, it } from 'vitest';
+import { PLATFORMS } from '../../src/attestation/tee-variant.js';
 import { allow, listPolicy, revoke } from '../../src/cli/policy/command.js';
 import type { PolicyOptions } from '../../src/cli/policy/options.js';
 import { leaked, move, stay } from '../../src/cli/policy/epochs.js';
@@ -33,18 +34,18 @@ async function site(settings: string, present?: object) {
 }
 
 it.each([
-  ['', {}, ['gets keys on every platform']],
-  ['platforms = ["tdx"]', { platforms: ['tdx'] }, ['dstack-node 0.5']],
-  ['platforms = ["gcp-tdx"]', { platforms: ['gcp-tdx'] }, ['dstack-node 0.5', 'every Google Cloud project']],
-  ['gcp_projects = [12]', GCP, ['dstack-node 0.5', 'cannot check projects']],
-])('gives a new entry what its owner has named: %j', async (settings, rules, warnings) => {
+  ['', {}],
+  ['platforms = ["tdx"]', { platforms: ['tdx'] }],
+  ['platforms = ["gcp-tdx"]', { platforms: ['gcp-tdx'] }],
+  ['gcp_projects = [12]', GCP],
+])('gives a new entry what its owner has named: %j', async (settings, rules) => {
   const s = await site(settings);
-  expect(await s.allow()).toEqual(saying(...warnings));
+  expect(await s.allow()).toEqual([]);
   expect(s.rules()).toEqual(rules);
 });
 
 it.each([
-  ['gcp_projects = [12]', {}, ['with --platform gcp-tdx --gcp-project 12']],
+  ['gcp_projects = [12]', {}, ['with --platform gcp-tdx --gcp-project 12', 'also gets keys on tdx, nitro']],
   ['', GCP, []],
   ['gcp_projects = [12]', GCP, []],
   ['platforms = ["gcp-tdx"]', GCP, []],
@@ -57,7 +58,8 @@ it.each([
 });
 
 it.each<[object, Partial<PolicyOptions>, object, string]>([
-  [{}, { platform: ['tdx'] }, { platforms: ['tdx'] }, 'no longer get keys on gcp-tdx, sev-snp, nitro, nitro-tpm'],
+  [{}, { platform: ['tdx'] }, { platforms: ['tdx'] }, 'no longer get keys on nitro.'],
+  [{}, { platform: ['tdx', 'sev-snp'] }, { platforms: ['tdx', 'sev-snp'] }, 'also get keys on sev-snp'],
   [{ gcpProjects: ['12'] }, { platform: ['tdx'] }, { ...GCP, platforms: ['gcp-tdx', 'tdx'] }, 'also get keys on tdx'],
   [{ platforms: ['gcp-tdx'] }, { gcpProject: ['12'] }, GCP, 'no longer get keys on gcp-tdx in other projects'],
   [
@@ -75,7 +77,7 @@ it.each<[object, Partial<PolicyOptions>, object, string]>([
 });
 
 it.each<[object, Partial<PolicyOptions>, object]>([
-  [{}, { platform: ['gcp-tdx'] }, { platforms: ['tdx', 'sev-snp', 'nitro', 'nitro-tpm'] }],
+  [{}, { platform: ['nitro'] }, { platforms: ['tdx'] }],
   [{ gcpProjects: ['12'] }, { platform: ['gcp-tdx'] }, { platforms: [] }],
   [GCP, { gcpProject: ['12'] }, { ...GCP, gcpProjects: [] }],
 ])('revokes from %j the options %j, and opens nothing', async (present, options, rules) => {
@@ -87,31 +89,67 @@ it.each<[object, Partial<PolicyOptions>, object]>([
 });
 
 it('refuses a revocation that it cannot express', async () => {
-  const { options } = await site('', {});
+  const { options } = await site('', { platforms: ['gcp-tdx'] });
   await expect(revoke(undefined, { ...options, gcpProject: ['12'] })).rejects.toThrow('any project');
   await expect(revoke(undefined, { ...options, composeHash: HASH, platform: ['tdx'] })).rejects.toThrow('all versions');
 });
 
-it('names the platform of an enclave only in a file whose readers know the field', async () => {
+it('names the platform of an enclave', async () => {
   const s = await site('');
-  const enclave = { ...s.options, composeHash: HASH, osImage: [HASH] };
-  expect((await allow(undefined, { ...enclave, dryRun: true })).warnings).toEqual(saying('with --platform nitro.'));
-  await allowKms({ ...s.options, measurement: [HASH], platform: ['tdx'] });
-  expect((await allow(undefined, enclave)).warnings).toEqual([]);
+  expect((await allow(undefined, { ...s.options, composeHash: HASH, osImage: [HASH] })).warnings).toEqual([]);
   expect(s.rules()).toEqual({ platforms: ['nitro'] });
 });
 
-it.each(['dstack-dev.json', 'expect.json'])('copies nothing, and says so, beside an empty %s', async (name) => {
+it('lists the image of an enclave for one application only, in whatever order it is allowed', async () => {
+  const s = await site('');
+  const [first, second] = [s.options, { ...s.options, appId: 'ef'.repeat(20) }];
+  const shared = `${appId} and ${second.appId} would list the same enclave image`;
+  await allow(undefined, { ...first, composeHash: HASH, osImage: [HASH] });
+  const before = s.read('policy.json');
+  await expect(allow(undefined, { ...second, composeHash: HASH, osImage: [HASH] })).rejects.toThrow(shared);
+  await expect(allow(undefined, { ...second, composeHash: HASH })).rejects.toThrow(shared);
+  expect(s.read('policy.json')).toBe(before);
+
+  const version = '12'.repeat(32);
+  for (const options of [first, second]) await allow(undefined, { ...options, composeHash: version });
+  await expect(allow(undefined, { ...first, appId: undefined, osImage: [version] })).rejects.toThrow(shared);
+});
+
+it('goes on editing a policy in which two entries share an image already', async () => {
+  const s = await site('');
+  const entry = { composeHashes: [HASH], allowAnyDevice: true };
+  s.write('policy.json', JSON.stringify({ osImages: [HASH], apps: { [appId]: entry, ['ef'.repeat(20)]: entry } }));
+  await allow(undefined, { ...s.options, composeHash: '12'.repeat(32) });
+  expect(s.read('policy.json')).toContain('12'.repeat(32));
+});
+
+it.each([
+  ['{}', 1],
+  ['{"osImages": [], "apps": {}}', 1],
+  [`{"osImages": ["${HASH}"]}`, undefined],
+  [`{"apps": {"${'ef'.repeat(20)}": {}}}`, undefined],
+  ['{"osImage": []}', undefined],
+])('gives %s the revision %s with its next edit', async (text, revision) => {
+  const s = await site('');
+  s.write('policy.json', text);
+  await s.allow();
+  expect(JSON.parse(s.read('policy.json')).revision).toBe(revision);
+});
+
+it.each([
+  ['dstack-dev.json', { platforms: PLATFORMS }],
+  ['expect.json', {}],
+])('copies nothing beside an empty %s', async (name, rules) => {
   const s = await site('platforms = ["tdx"]');
   s.write(name, '{}');
-  expect(await s.allow()).toEqual(saying('gets keys on every platform'));
-  expect(s.rules()).toEqual({});
+  expect(await s.allow()).toEqual([]);
+  expect(s.rules()).toEqual(rules);
 });
 
 it('confines KMSs only by an option', async () => {
   const s = await site('');
   const options = { ...s.options, measurement: [HASH] };
-  expect((await allowKms(options)).warnings).toEqual(saying('names no platform for KMSs'));
+  expect((await allowKms(options)).warnings).toEqual([]);
   expect((await allowKms({ ...options, gcpProject: ['12'] })).warnings?.at(-1)).toContain(
     'KMSs no longer get keys on tdx',
   );

@@ -1,6 +1,7 @@
 import { copyFileSync, existsSync, writeFileSync } from 'node:fs';
 import { join } from 'node:path';
 import type { DevelopmentSystem } from '../shared/development/system-file.js';
+import { DEFAULT_PLATFORMS } from '../../kms/policy/file/platform-denial-reasons.js';
 import { valueAt } from '../../lib/config/merge.js';
 import { hex } from '../../lib/encoding/hex.js';
 import { developmentGcpPcr0 } from '../../simulator/gcp/gcp-firmware.js';
@@ -213,6 +214,7 @@ export function generatedPolicy(workspace: Workspace, kms: KmsMeasurement | null
   const listed = (...hashes: readonly string[]): object => ({
     composeHashes: [...new Set(hashes.map((hash) => image.composeHash ?? hash))],
     allowAnyDevice: true,
+    ...(DEFAULT_PLATFORMS.includes(workspace.platform) ? {} : { platforms: [workspace.platform] }),
   });
   // Every version that ever ran stays listed here, so that one which the user removed does not come back as new.
   const versions = new Map(own === null ? [] : [[own.appId, [own.composeHash]]]);

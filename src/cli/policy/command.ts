@@ -15,6 +15,7 @@ import { ANYWHERE, namesPlatforms } from '../shared/project/platforms.js';
 import { readAppCompose } from '../shared/project/project.js';
 import { entryOf, refused } from './changes.js';
 import type { PolicyDocument } from './document.js';
+import { assertNoSharedEnclaveImage } from './enclave-images.js';
 import { type FileEdit, loadPolicy, without } from './edit.js';
 import { pathsOf, type PolicyOptions, usage } from './options.js';
 import { overview } from './overview.js';
@@ -57,6 +58,7 @@ export async function allow(file: string | undefined, options: PolicyOptions): P
     (policy, path) => {
       const entry = appId === undefined ? [] : (policy.apps(appId)[0] ?? ['apps', appId]);
       const isNew = policy.get(entry) === undefined;
+      const before = policy.review().parts;
       if (isNew && hash === undefined) throw usage(`the policy has no application ${appId}: name its app-compose.json`);
       if (hash !== undefined && hasLeaked(hash, policy, entry, options))
         throw new CommandError(
@@ -72,8 +74,9 @@ export async function allow(file: string | undefined, options: PolicyOptions): P
       for (const image of images) policy.add([...entry, 'osImages'], image);
       for (const device of devices) policy.add([...entry, 'devices'], device);
       if (isNew || devices.length > 0) policy.set([...entry, 'allowAnyDevice'], devices.length === 0);
+      assertNoSharedEnclaveImage(before, policy.review().parts);
       // Machines may run under an existing entry, so only an option changes its platforms.
-      const added = isNew && !namesPlatforms(given) ? rulesOfNewEntry(policy, path, facts) : given;
+      const added = isNew && !namesPlatforms(given) ? rulesOfNewEntry(path, facts) : given;
       if (appId !== undefined && namesPlatforms(added))
         addPlatforms(policy, entry, entryOf(policy, appId).rules, added);
       if (appId === undefined || hash === undefined) return notes;

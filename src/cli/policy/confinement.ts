@@ -1,4 +1,5 @@
 // The lists that confine an entry of a policy. Where one is missing, the entry allows more, which no comparison of lines shows.
+import { DEFAULT_PLATFORMS } from '../../kms/policy/file/platform-denial-reasons.js';
 
 const LINE = /^(apps\.\w+|kms)(?:$|\.(\w+)(?: (.*))?)/;
 
@@ -19,7 +20,8 @@ export function confinementOf(lines: readonly string[]): Map<string, Allowed> {
   const lists = new Map<string, Allowed>();
   for (const [entry, fields] of entries) {
     const [projects, devices = []] = [fields.get('gcpProjects'), fields.get('devices')];
-    const platforms = fields.get('platforms') ?? (projects === undefined ? null : ['gcp-tdx']);
+    const unnamed = entry === 'kms' ? null : DEFAULT_PLATFORMS;
+    const platforms = fields.get('platforms') ?? (projects === undefined ? unnamed : ['gcp-tdx']);
     const [anyDevice = String(devices.length === 0)] = fields.get('allowAnyDevice') ?? [];
     lists.set(`${entry}.platforms`, platforms);
     lists.set(`${entry}.gcpProjects`, platforms?.includes('gcp-tdx') === false ? [] : (projects ?? null));

@@ -1,6 +1,7 @@
 import { realpathSync } from 'node:fs';
 import { isDatabaseUrl } from '../../policy-service/database/database-url.js';
 import { extendedLineage } from '../../kms/policy/file/lineage.js';
+import { policyDigest } from '../../kms/policy/file/policy-digest.js';
 import { HIGHEST_GUIDE, MAX_REVISION } from '../../kms/policy/revision.js';
 import { MAX_JSON_FILE_BYTES } from '../../lib/config/json-file.js';
 import { decodeText } from '../../lib/encoding/text.js';
@@ -109,7 +110,9 @@ function prepare(path: string, policy: PolicyDocument, change: Change, givenUp =
   const { number } = parent;
   readNamed(path, () => change(policy, path));
   const isChanged = policy.text !== oldText;
-  if (isChanged && number > 0 && policy.number === number) setRevision(policy, number + 1);
+  // Any other policy without a number may be edited by hand, which would then stop all keys.
+  const isNumbered = number > 0 || isEmpty(before);
+  if (isChanged && isNumbered && policy.number === number) setRevision(policy, number + 1);
   if (policy.number > number)
     policy.set(['lineage'], extendedLineage(policy.get([]), parent, policy.revision, givenUp));
   const after = policy.review();
@@ -118,6 +121,11 @@ function prepare(path: string, policy: PolicyDocument, change: Change, givenUp =
   if (isChanged) assertFits(policy);
   const [added, removed] = [without(after.lines, before.lines), without(before.lines, after.lines)];
   return { path, policy, oldText, isChanged, added, removed };
+}
+
+function isEmpty({ parts, problems }: ReturnType<PolicyDocument['review']>): boolean {
+  const allowsNothing = parts.apps?.size === 0 && problems.length === 0;
+  return allowsNothing && policyDigest(parts) === policyDigest(new PolicyDocument('{}').review().parts);
 }
 
 /** @throws CommandError REFUSED */

@@ -3,14 +3,14 @@ import { allowedPlatforms } from '../../attestation/platform-rules.js';
 import { readJsonFile } from '../../lib/config/json-file.js';
 import { hexText } from '../../lib/config/values.js';
 import type { CommandResult } from '../command-result.js';
-import { admitsAnyProject, namesPlatforms } from '../shared/project/platforms.js';
+import { namesPlatforms } from '../shared/project/platforms.js';
 import * as changes from './changes.js';
 import { assertAllAllowed, unsentWarnings } from './command.js';
 import { type PolicyOptions, usage } from './options.js';
 import { edit } from './run-edit.js';
 import type { PolicyDocument } from './document.js';
 import type { FileEdit } from './edit.js';
-import { addPlatforms, anyProjectWarning, changeWarnings, rulesOfOptions } from './platforms.js';
+import { addPlatforms, changeWarnings, rulesOfOptions } from './platforms.js';
 
 type KmsOptions = PolicyOptions & { readonly measurement: readonly string[] };
 type RootOptions = PolicyOptions & { readonly rootEpoch: number };
@@ -53,10 +53,7 @@ function assertConfinesOnly(named: readonly string[], policy: PolicyDocument): v
 function* kmsWarnings({ policy }: FileEdit, isPlatformGiven: boolean): Iterable<string> {
   const kms = changes.partOf(policy, 'kms');
   const platforms = allowedPlatforms(kms);
-  if (platforms === null)
-    return yield 'the policy names no platform for KMSs. If this one is on GCP, a machine with its measurement can get the root keys in any project. Repeat this command with --platform or --gcp-project for every place where a KMS runs';
-  if (admitsAnyProject(kms)) yield anyProjectWarning('a KMS');
-  if (!isPlatformGiven)
+  if (platforms !== null && !isPlatformGiven)
     yield `the policy confines KMSs to the platforms [${platforms.join(', ')}]. If this one runs elsewhere, it gets no keys until you repeat this command with --platform`;
 }
 

@@ -5,6 +5,7 @@ import { isDeepStrictEqual } from 'node:util';
 import { allowedPlatforms, type PlatformRules } from '../../attestation/platform-rules.js';
 import { type Platform, PLATFORMS } from '../../attestation/tee-variant.js';
 import { isDatabaseUrl } from '../../policy-service/database/database-url.js';
+import { appPlatforms } from '../../kms/policy/file/platform-denial-reasons.js';
 import type { PolicyParts } from '../../kms/policy/file/policy-format.js';
 import { DstackError, orNull } from '../../lib/errors/base.js';
 import {
@@ -32,8 +33,8 @@ export interface VersionFacts {
   readonly isEnclave: boolean;
 }
 
-export const OLDER_READERS =
-  'a policy service or KMS of dstack-node 0.5 or earlier refuses every machine whose entry names platforms. Upgrade each one that reads this file itself';
+/** An application's entry, with the platforms that it has by default. */
+const inForce = (entry: PlatformRules): PlatformRules => ({ ...entry, platforms: appPlatforms(entry) });
 
 const ENCLAVES: PlatformRules = { platforms: ['nitro'], gcpProjects: null };
 
@@ -52,11 +53,10 @@ export function ownersRules(file: string, composeHash: string): PlatformRules {
 }
 
 /** The rules of an application that is new in this file, where no option names any. */
-export function rulesOfNewEntry(policy: PolicyDocument, path: string, facts: VersionFacts): PlatformRules {
-  if (canChangePlatform(path)) return ANYWHERE;
+export function rulesOfNewEntry(path: string, facts: VersionFacts): PlatformRules {
+  if (canChangePlatform(path)) return { platforms: PLATFORMS, gcpProjects: null };
   if (namesPlatforms(facts.owners)) return facts.owners;
-  // Nobody has asked for the field, so it is written only where the file's readers must know it already.
-  return facts.isEnclave && hasPlatformRules(policy.review().parts) ? ENCLAVES : ANYWHERE;
+  return facts.isEnclave ? ENCLAVES : ANYWHERE;
 }
 
 /** Adds to the lists of an entry. As with devices, the first name in a list confines the entry. */
@@ -72,13 +72,14 @@ export function addPlatforms(
   });
 }
 
-/** A list that becomes empty stays, since a missing one would allow everything. @returns the names that were allowed */
+/** A list that becomes empty stays, since a missing one would allow more. @returns the names that were allowed */
 export function removePlatforms(policy: PolicyDocument, appId: string, options: PlatformOptions): string[] {
   const { platform: revoked = [], gcpProject: revokedProjects = [] } = options;
-  const { path, rules } = entryOf(policy, appId);
+  const { path, rules: written } = entryOf(policy, appId);
+  const rules = inForce(written);
   if (revokedProjects.length > 0 && admitsAnyProject(rules))
     throw refused(`application ${appId} may run in any project: name yours with \`dstack policy allow --gcp-project\``);
-  const allowed = allowedPlatforms(rules) ?? PLATFORMS;
+  const allowed = appPlatforms(rules);
   const platforms = allowed.filter((one) => !revoked.includes(one));
   const projects = rules.gcpProjects?.filter((one) => !revokedProjects.includes(one)) ?? null;
   write(policy, path, rules, { platforms, gcpProjects: platforms.includes('gcp-tdx') ? projects : null });
@@ -96,11 +97,8 @@ function write(policy: PolicyDocument, entry: readonly string[], present: Platfo
 export function* changeWarnings({ oldText, policy }: FileEdit, appId: string | null): Iterable<string> {
   const oldParts = new PolicyDocument(oldText).review().parts;
   const { parts } = policy.review();
-  if (!hasPlatformRules(oldParts) && hasPlatformRules(parts)) yield OLDER_READERS;
   const before = rulesIn(oldParts, appId);
   const after = rulesIn(parts, appId);
-  if (after?.gcpProjects && !before?.gcpProjects)
-    yield 'a KMS of dstack-node 0.5 or earlier cannot check projects, so the policy service lets it serve no machine of this entry on GCP';
   const isFirstKms = appId === null && oldParts.kms?.mrAggregated.length === 0;
   if (before === null || after === null || isFirstKms) return;
   const whose = appId === null ? 'KMSs' : `machines of ${appId}`;
@@ -110,19 +108,12 @@ export function* changeWarnings({ oldText, policy }: FileEdit, appId: string | n
   if (gained.length > 0) yield `${whose} now also get keys on ${gained.join(', ')}`;
 }
 
-/** Says what the entry of an application leaves open, and where it differs from its owner's file. */
+/** Says where the entry of an application differs from its owner's file. */
 export function* openWarnings({ path, policy }: FileEdit, appId: string, facts: VersionFacts): Iterable<string> {
   const rules = rulesIn(policy.review().parts, appId);
-  if (rules === null) return;
+  if (rules === null || canChangePlatform(path)) return;
   const wanted = facts.isEnclave ? ENCLAVES : facts.owners;
   const repeat = `repeat this command with ${optionsFor(wanted)}`;
-  if (!namesPlatforms(rules)) {
-    yield canChangePlatform(path)
-      ? `${appId} gets keys on every platform, so that dstack dev can run it on any of them. To confine it, ${repeat}`
-      : `${appId} gets keys on every platform that the KMS serves, so a machine can choose the weakest check of its OS image, and other code may get them. If it runs nowhere else, ${repeat}`;
-    return;
-  }
-  if (admitsAnyProject(rules)) yield anyProjectWarning(appId);
   if (!namesPlatforms(wanted)) return;
   const lacking = placesBeyond({ ...wanted, gcpProjects: wanted.gcpProjects ?? rules.gcpProjects }, rules);
   const surplus = placesBeyond({ ...rules, gcpProjects: rules.gcpProjects ?? wanted.gcpProjects }, facts.owners);
@@ -132,11 +123,8 @@ export function* openWarnings({ path, policy }: FileEdit, appId: string, facts: 
     yield `${appId} also gets keys on ${surplus.join(', ')}, which its ${EXPECT} does not name. Once nothing runs there, use \`dstack policy revoke\` with --app-id and --platform or --gcp-project`;
 }
 
-export const anyProjectWarning = (who: string): string =>
-  `the policy admits ${who} in every Google Cloud project, so any customer who gets other code past the vTPM can get its keys. To confine it, repeat this command with --gcp-project <number>`;
-
 function optionsFor(rules: PlatformRules): string {
-  const platforms = allowedPlatforms(rules) ?? [`<${PLATFORMS.join('|')}>`];
+  const platforms = appPlatforms(rules);
   const projects = rules.gcpProjects ?? [];
   return [...platforms.map((one) => `--platform ${one}`), ...projects.map((one) => `--gcp-project ${one}`)].join(' ');
 }
@@ -144,12 +132,8 @@ function optionsFor(rules: PlatformRules): string {
 /** null for an entry that is missing or malformed. */
 function rulesIn({ kms, apps }: PolicyParts, appId: string | null): PlatformRules | null {
   const entry = appId === null ? kms : apps?.get(appId);
-  return typeof entry === 'object' ? entry : null;
-}
-
-function hasPlatformRules({ kms, apps }: PolicyParts): boolean {
-  const entries = [kms ?? ANYWHERE, ...(apps?.values() ?? [])];
-  return entries.some((entry) => typeof entry !== 'string' && namesPlatforms(entry));
+  if (typeof entry !== 'object' || entry === null) return null;
+  return appId === null ? entry : inForce(entry);
 }
 
 /** True for the policy of a `dstack dev` that may start again with another `--platform`. A practice fleet has only TDX. */

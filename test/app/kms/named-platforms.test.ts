@@ -30,6 +30,17 @@ describe.each([
     }
   });
 
+  it("an application's entry without platforms admits TDX and enclaves, and the entry of the KMSs any", async () => {
+    const kms = await kmsForEveryPlatform({}, calls);
+    await kms.allow(PLATFORMS.map(machineOn), { platforms: undefined });
+    for (const platform of PLATFORMS)
+      expect(await kms.outcomes(machineOn(platform)), platform).toEqual(
+        ['tdx', 'nitro'].includes(platform)
+          ? released
+          : { ...refused(`${platform} is not allowed by this policy entry: one without`), 'KMS.GetKmsKey': RELEASED },
+      );
+  });
+
   it('projects admit only their own machines, and imply GCP', async () => {
     const kms = await kmsForEveryPlatform({}, calls);
     const machines = [inProject('18446744073709551615'), machineOn('tdx')] as const;

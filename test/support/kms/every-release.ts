@@ -6,6 +6,7 @@ import { createKmsApp } from '../../../src/app/kms/kms.js';
 import { startPolicyService } from '../../../src/policy-service/policy-service.js';
 import { bootInfo } from '../../../src/attestation/evidence/boot-info.js';
 import type { EvidenceSource } from '../../../src/attestation/evidence/evidence-source.js';
+import { PLATFORMS } from '../../../src/attestation/tee-variant.js';
 import { makeClientCertificate } from '../../../src/client/temp-ca-certificate.js';
 import { mergeDocuments } from '../../../src/lib/config/merge.js';
 import { everyPlatform } from '../any-platform.js';
@@ -50,7 +51,7 @@ export async function kmsForEveryPlatform(core: object = {}, calls?: string) {
     /** Allows all that these machines claim, as applications and as KMSs, so that only `rules` and the KMS can refuse. */
     async allow(machines: readonly EvidenceSource[], rules: object = {}): Promise<void> {
       const infos = await Promise.all(machines.map(async (one) => bootInfo(await verified(one), { view: 'runtime' })));
-      const entry = { allowAnyDevice: true, ...rules };
+      const entry = { allowAnyDevice: true, ...('gcpProjects' in rules ? {} : { platforms: PLATFORMS }), ...rules };
       const composeHashes = infos.map(({ composeHash }) => composeHash);
       write('policy.json', {
         osImages: infos.map(({ osImageHash }) => osImageHash),

@@ -1,4 +1,5 @@
 import type { BootInfo } from '../../../attestation/evidence/boot-info.js';
+import { allowedPlatforms } from '../../../attestation/platform-rules.js';
 import type { SnpTcbRequirements } from '../../../attestation/sev-snp/tcb-requirements.js';
 import { namingFields, PolicyError } from '../../../lib/errors/policy-error.js';
 import type {
@@ -14,7 +15,7 @@ import type {
 import { appEpochsOf, epochsOf, leakMarksOf, registeredRoots } from './file-epochs.js';
 import { allowsImage, appDenialReasons, kmsDenialReasons } from './file-denial-reasons.js';
 import { uncontestedNames } from './identity-names.js';
-import { enclaveImageReasons } from './platform-denial-reasons.js';
+import { defaultPlatformReasons, enclaveImageReasons } from './platform-denial-reasons.js';
 import { policyDigest } from './policy-digest.js';
 import { type AppRules, malformedFields, type PolicyParts } from './policy-format.js';
 import type { Revision } from '../revision.js';
@@ -51,9 +52,12 @@ export class FilePolicy implements AppAuthorizer, KeyNames {
     leakMarks: () => leakMarksOf(this.#usableApps() ?? new Map()),
   };
   readonly #file: PolicySource;
+  readonly #reader: 'kms' | 'service';
 
-  constructor(file: PolicySource) {
+  /** @param reader a service leaves the default platforms to the KMS that asks it */
+  constructor(file: PolicySource, reader: 'kms' | 'service' = 'kms') {
     this.#file = file;
+    this.#reader = reader;
   }
 
   authorizeApp(info: BootInfo): Promise<Authorization> {
@@ -183,12 +187,14 @@ export class FilePolicy implements AppAuthorizer, KeyNames {
     }
     if (apps === null) throw this.#file.problem;
     const entry = wellFormed(apps.get(info.appId));
+    const hasDefault = this.#reader === 'kms' && entry !== undefined && allowedPlatforms(entry) === null;
+    const misplaced = hasDefault ? defaultPlatformReasons(info) : [];
     return {
       general,
       apps,
       entry,
       identityNames: uncontestedNames(apps, entry?.identityNames ?? []),
-      denialReasons: [...appDenialReasons(info, rules, entry), ...enclaveImageReasons(info, apps)],
+      denialReasons: [...(misplaced.length > 0 ? misplaced : appDenialReasons(info, rules, entry)), ...enclaveImageReasons(info, apps)],
       imageAllowed: allowsImage(info, general, entry),
     };
   }

@@ -1,12 +1,29 @@
 import type { BootInfo } from '../../../attestation/evidence/boot-info.js';
 import { allowedPlatforms, type PlatformRules } from '../../../attestation/platform-rules.js';
-import { platformOf } from '../../../attestation/tee-variant.js';
+import { type Platform, platformOf } from '../../../attestation/tee-variant.js';
 import { perObject } from '../../../lib/async/per-object.js';
 import { PolicyError } from '../../../lib/errors/policy-error.js';
 import type { DenialReason } from '../denial-reason.js';
 import type { PolicyParts } from './policy-format.js';
 
 type Apps = NonNullable<PolicyParts['apps']>;
+
+/** Those of an application whose entry names none. Every other platform needs more trust, which its owner must choose. */
+export const DEFAULT_PLATFORMS: readonly Platform[] = ['tdx', 'nitro'];
+
+/** Where an application's entry admits machines. The entry `kms` has no default, since a measurement fits one platform. */
+export function appPlatforms(entry: PlatformRules): readonly Platform[] {
+  return allowedPlatforms(entry) ?? DEFAULT_PLATFORMS;
+}
+
+/** The reason against a machine of an application whose entry names no platforms. */
+export function defaultPlatformReasons({ teeVariant }: BootInfo): readonly DenialReason[] {
+  const platform = platformOf(teeVariant);
+  if (DEFAULT_PLATFORMS.includes(platform)) return [];
+  return denied(
+    `platform ${platform} is not allowed by this policy entry: one without platforms admits only ${DEFAULT_PLATFORMS.join(' and ')}. If the application runs there, name its platforms with \`dstack policy allow --platform\``,
+  );
+}
 
 /** The reason against a machine that is not where its entry lets it run. */
 export function platformDenialReasons(

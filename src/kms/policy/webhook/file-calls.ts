@@ -7,6 +7,7 @@ import { AppraisalError } from '../../../lib/errors/appraisal-error.js';
 import { namingFields, PolicyError } from '../../../lib/errors/policy-error.js';
 import type { Authorization, PolicyAdvice, WantedEpochs } from '../../admission/app-authorizer.js';
 import type { SignOfRoot } from '../sign-of-root.js';
+import { defaultPlatformReasons } from '../file/platform-denial-reasons.js';
 import { concernsIn } from './service-concerns.js';
 import { SharedRequests } from './shared-requests.js';
 import { epoch, extensions, hasFileCalls, REQUEST_ID } from './webhook-calls.js';
@@ -77,6 +78,7 @@ const decision = z.union([
     }),
   }),
 ]);
+const platformsResponse = z.object({ namesPlatforms: z.boolean().optional() });
 const digestResponse = z.object({ policyDigest: hexText(32).nullable().catch(null) });
 const keyResponse = z.object({ exists: z.boolean() });
 const leaksResponse = z.object({ leaks: z.record(z.string().regex(/^[0-9a-f]{40}$/), epoch) });
@@ -107,6 +109,7 @@ export class FileCalls {
     const body = requestedRootEpoch === undefined ? jsonOf(info) : JSON.stringify({ ...info, requestedRootEpoch });
     const response = await this.#ask(as, body);
     const answer = response.read(decision);
+    if (as === 'app') this.#assertPlatform(info, response, 'allowed' in answer);
     if ('allowed' in answer) return withRevision(answer.allowed, response);
     if ('malformed' in answer) {
       const text = `the entry of ${info.appId} is malformed: see the log of the policy service`;
@@ -114,6 +117,22 @@ export class FileCalls {
     }
     this.#advice.set(answer.denied, answer.advice);
     throw answer.denied;
+  }
+
+  /** The service checks the platforms that an entry names, and this KMS those of an entry that names none. */
+  #assertPlatform(info: BootInfo, response: WebhookResponse, isAllowed: boolean): void {
+    const [misplaced] = defaultPlatformReasons(info);
+    if (misplaced === undefined) return;
+    const { namesPlatforms } = response.read(platformsResponse);
+    if (namesPlatforms === false) {
+      this.#advice.set(misplaced.error, { reasons: [misplaced.error], changes: [], allowsImage: false });
+      throw misplaced.error;
+    }
+    if (namesPlatforms === undefined && isAllowed)
+      throw new PolicyError(
+        'NOT_REGISTERED',
+        'the policy service does not say whether the entry names this platform: it needs dstack-node 0.8 or later',
+      );
   }
 
   /** A machine that an earlier check refused was not shown to the service, and gets no advice. */
