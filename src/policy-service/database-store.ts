@@ -2,7 +2,7 @@ import { hash } from 'node:crypto';
 import type { DatabaseAddress } from './database/database-url.js';
 import { type NewestRevision, NO_POLICY_YET, type PolicyTable } from './database/policy-table.js';
 import { mayDescendFrom } from '../kms/policy/file/lineage.js';
-import { STRICT_POLICY_FORMAT } from '../kms/policy/file/policy-format.js';
+import { POLICY_FORMAT } from '../kms/policy/file/policy-format.js';
 import { goesBack, lackOf, NO_REVISION, recoveryAdvice, type Revision, revisionOf } from '../kms/policy/revision.js';
 import type { Concern } from '../kms/policy/webhook/service-concerns.js';
 import { withTimeLimit } from '../lib/async/time-limit.js';
@@ -171,7 +171,7 @@ export class DatabaseStore implements PolicyStore {
     const found = json instanceof FormatError ? NO_REVISION : revisionOf(json);
     if (found.number !== number || found.hash !== content)
       return refused(new PolicyError('BACKEND_ANSWER_INVALID', `revision ${number} is not what its row says`));
-    const { parts, problems } = STRICT_POLICY_FORMAT.understand(json);
+    const { parts, problems } = POLICY_FORMAT.understand(json);
     const sha256 = hash('sha256', document);
     const mistakes = problems.slice(0, MAX_PROBLEMS).join('; ');
     [this.#served, this.#servedTime, this.#stray] = [revision, time, null];

@@ -1,5 +1,5 @@
 import { NumberedFile } from '../kms/policy/file/numbered-file.js';
-import { STRICT_POLICY_FORMAT } from '../kms/policy/file/policy-format.js';
+import { POLICY_FORMAT } from '../kms/policy/file/policy-format.js';
 import { WatchedJsonFile } from '../lib/config/watched-json-file.js';
 import { CommandError } from '../lib/errors/command-error.js';
 import { PolicyWentBack } from '../lib/errors/policy-error.js';
@@ -12,7 +12,7 @@ const GRACE_MS = 600_000;
 /** @param now milliseconds. @throws CommandError USAGE */
 export function openFileStore(path: string, log: Log, now: () => number): PolicyStore {
   const options = { path, graceMs: GRACE_MS, log, now };
-  const numbered = new NumberedFile((format) => new WatchedJsonFile(options, format), STRICT_POLICY_FORMAT, log);
+  const numbered = new NumberedFile((format) => new WatchedJsonFile(options, format), POLICY_FORMAT, log);
   const { file } = numbered;
   // A running service decides nothing by such a file either. Any other mistake must not turn a restart into an outage.
   if (file.read().general === null) throw new CommandError('USAGE', `the policy cannot be served: ${file.mistakes}`);

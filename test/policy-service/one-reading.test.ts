@@ -50,10 +50,10 @@ it.each([
   expect(health.status).toBe('mistake');
   expect(sound).toHaveProperty('allowed');
   for (const answer of others) expect(answer).not.toHaveProperty('allowed');
-  expect(loadPolicyFile(policy).digests()[0]).toBe(about.policyDigest);
-  expect(loadPolicyFile(policy).mistakes()).toEqual([expect.stringContaining(field)]);
+  expect(loadPolicyFile(policy).digest).toBe(about.policyDigest);
+  expect(loadPolicyFile(policy).review().problems).toEqual([expect.stringContaining(field)]);
   expect(JSON.stringify((await listPolicy({ policy, json: true })).json)).toMatch(
-    new RegExp(`"(problems|warnings)":\\["[^"]*${field}`),
+    new RegExp(`"problems":\\["[^"]*${field}`),
   );
   expect(await strictCheck(policy)).toMatchObject({ status: 'failed', says: expect.stringContaining(field) });
 });
@@ -62,7 +62,7 @@ it('finds nothing in a sound file, which has one digest', async () => {
   const { policy, started } = await bothWays(JSON.stringify(beside({ composeHashes: [] })));
   const [health, { policyDigest }] = started.map((answer) => JSON.parse(answer.slice(4)));
   expect(health.status).toBe('ok');
-  expect(loadPolicyFile(policy).digests()).toEqual([policyDigest, policyDigest]);
+  expect(loadPolicyFile(policy).digest).toBe(policyDigest);
   expect(await listPolicy({ policy, json: true })).toMatchObject({ status: 0, warnings: [] });
   expect(await strictCheck(policy)).toMatchObject({ status: 'ok' });
 });

@@ -8,7 +8,7 @@ import type { BootInfo } from '../../src/attestation/evidence/boot-info.js';
 import { type AppAuthorizer, appEpochsBy, type KeyNames } from '../../src/kms/admission/app-authorizer.js';
 import { isDenial } from '../../src/kms/admission/denial.js';
 import { FilePolicy } from '../../src/kms/policy/file/file-policy.js';
-import { type AppRules, type GeneralRules, STRICT_POLICY_FORMAT } from '../../src/kms/policy/file/policy-format.js';
+import { type AppRules, type GeneralRules, POLICY_FORMAT } from '../../src/kms/policy/file/policy-format.js';
 import { NOBODY } from '../../src/kms/policy/webhook/webhook-generation.js';
 import { createWebhookPolicy } from '../../src/kms/policy/webhook/webhook-policy.js';
 import { WatchedJsonFile } from '../../src/lib/config/watched-json-file.js';
@@ -121,7 +121,7 @@ it('a file and the service decide alike, through a sequence of good and broken p
   const now = (): number => time;
   const service = await startPolicyService({ policy: path, host: '127.0.0.1', port: 0, now });
   onTestFinished(() => service.stop());
-  const file = new FilePolicy(new WatchedJsonFile({ path, graceMs: 600_000, log: SILENT, now }, STRICT_POLICY_FORMAT));
+  const file = new FilePolicy(new WatchedJsonFile({ path, graceMs: 600_000, log: SILENT, now }, POLICY_FORMAT));
   const remote = createWebhookPolicy({ url: service.url, version: '0.4.0', now });
   const seen: unknown[] = [];
   for (let run = 0; run < RUNS; run++) {

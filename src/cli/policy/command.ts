@@ -16,7 +16,7 @@ import { readAppCompose } from '../shared/project/project.js';
 import { entryOf, refused } from './changes.js';
 import type { PolicyDocument } from './document.js';
 import { assertNoSharedEnclaveImage } from './enclave-images.js';
-import { type FileEdit, loadPolicy, without } from './edit.js';
+import { type FileEdit, loadPolicy } from './edit.js';
 import { pathsOf, type PolicyOptions, usage } from './options.js';
 import { overview } from './overview.js';
 import {
@@ -230,7 +230,6 @@ export async function listPolicy(options: PolicyOptions, isTerminal = false): Pr
     isTerminal ? await overview(path, parts, policy.number) : lines,
     { ...parts.general, kms: parts.kms, apps, ...numbered(policy) },
     problems,
-    without(policy.mistakes(), problems),
     mayDescendFrom(policy.get([]))(policy.revision) ? [] : [editedByHand(policy.number)],
   );
 }

@@ -22,7 +22,7 @@ export function confinementOf(lines: readonly string[]): Map<string, Allowed> {
     const [projects, devices = []] = [fields.get('gcpProjects'), fields.get('devices')];
     const unnamed = entry === 'kms' ? null : DEFAULT_PLATFORMS;
     const platforms = fields.get('platforms') ?? (projects === undefined ? unnamed : ['gcp-tdx']);
-    const [anyDevice = String(devices.length === 0)] = fields.get('allowAnyDevice') ?? [];
+    const [anyDevice] = fields.get('allowAnyDevice') ?? [];
     lists.set(`${entry}.platforms`, platforms);
     lists.set(`${entry}.gcpProjects`, platforms?.includes('gcp-tdx') === false ? [] : (projects ?? null));
     lists.set(`${entry}.devices`, anyDevice === 'true' ? null : devices);

@@ -4,7 +4,7 @@ import { CommandError } from '../../lib/errors/command-error.js';
 import { FormatError } from '../../lib/errors/format-error.js';
 import { mayDescendFrom } from '../../kms/policy/file/lineage.js';
 import { policyDigest } from '../../kms/policy/file/policy-digest.js';
-import { POLICY_FORMAT, type PolicyParts, STRICT_POLICY_FORMAT } from '../../kms/policy/file/policy-format.js';
+import { POLICY_FORMAT, type PolicyParts } from '../../kms/policy/file/policy-format.js';
 import { goesBack, type Revision, revisionNumber, revisionOf } from '../../kms/policy/revision.js';
 import { editedText, type Path } from './edited-text.js';
 
@@ -29,7 +29,7 @@ export class PolicyDocument {
   /** The changes that `#text` lacks. */
   readonly #unwritten = new Map<string, Path>();
   /** Readings of the present content. */
-  #read: { lenient?: Review; strict?: Omit<Review, 'lines'>; revision?: Revision } = {};
+  #read: { review?: Review; revision?: Revision } = {};
 
   /** @param follows for a policy in a database: true if it descends from that revision */
   constructor(text: string, follows?: (earlier: Revision) => boolean) {
@@ -62,25 +62,14 @@ export class PolicyDocument {
     return seen.number === this.number || (mayDescendFrom(this.#json)(seen) && (this.#follows?.(seen) ?? true));
   }
 
-  /** The file as the most lenient KMS reads it, so that an edit misses nothing that may be allowed. */
   review(): Review {
-    if (this.#read.lenient !== undefined) return this.#read.lenient;
+    if (this.#read.review !== undefined) return this.#read.review;
     const { parts, problems } = POLICY_FORMAT.understand(this.#json);
-    return (this.#read.lenient = { parts, problems, lines: [...POLICY_FORMAT.lines(parts)] });
+    return (this.#read.review = { parts, problems, lines: [...POLICY_FORMAT.lines(parts)] });
   }
 
-  /** The mistakes as the policy service and a KMS see them. They include the problems of `review`. */
-  mistakes(): readonly string[] {
-    return [...new Set([...this.review().problems, ...this.#strict.problems])];
-  }
-
-  /** The digests under which this file may be in force. They are equal for a file without mistakes. */
-  digests(): [ofService: string, ofLenientKms: string] {
-    return [policyDigest(this.#strict.parts), policyDigest(this.review().parts)];
-  }
-
-  get #strict(): Omit<Review, 'lines'> {
-    return (this.#read.strict ??= STRICT_POLICY_FORMAT.understand(this.#json));
+  get digest(): string {
+    return policyDigest(this.review().parts);
   }
 
   /** Paths of the entries of one application, however its id is spelled, or of all. */

@@ -1,7 +1,6 @@
 import { realpathSync } from 'node:fs';
 import { isDatabaseUrl } from '../../policy-service/database/database-url.js';
 import { extendedLineage } from '../../kms/policy/file/lineage.js';
-import { policyDigest } from '../../kms/policy/file/policy-digest.js';
 import { HIGHEST_GUIDE, MAX_REVISION } from '../../kms/policy/revision.js';
 import { MAX_JSON_FILE_BYTES } from '../../lib/config/json-file.js';
 import { decodeText } from '../../lib/encoding/text.js';
@@ -108,10 +107,10 @@ async function editStored(url: string, change: Change, options: EditOptions): Pr
 function prepare(path: string, policy: PolicyDocument, change: Change, givenUp = 0): FileEdit {
   const [oldText, before, parent] = [policy.text, policy.review(), policy.revision];
   const { number } = parent;
+  // Any other policy without a number may be edited by hand, which would then stop all keys.
+  const isNumbered = number > 0 || isEmpty(policy);
   readNamed(path, () => change(policy, path));
   const isChanged = policy.text !== oldText;
-  // Any other policy without a number may be edited by hand, which would then stop all keys.
-  const isNumbered = number > 0 || isEmpty(before);
   if (isChanged && isNumbered && policy.number === number) setRevision(policy, number + 1);
   if (policy.number > number)
     policy.set(['lineage'], extendedLineage(policy.get([]), parent, policy.revision, givenUp));
@@ -123,9 +122,9 @@ function prepare(path: string, policy: PolicyDocument, change: Change, givenUp =
   return { path, policy, oldText, isChanged, added, removed };
 }
 
-function isEmpty({ parts, problems }: ReturnType<PolicyDocument['review']>): boolean {
-  const allowsNothing = parts.apps?.size === 0 && problems.length === 0;
-  return allowsNothing && policyDigest(parts) === policyDigest(new PolicyDocument('{}').review().parts);
+function isEmpty(policy: PolicyDocument): boolean {
+  const { parts, problems } = policy.review();
+  return parts.apps?.size === 0 && problems.length === 0 && policy.digest === new PolicyDocument('{}').digest;
 }
 
 /** @throws CommandError REFUSED */

@@ -4,7 +4,7 @@ import { dirname, join } from 'node:path';
 import { isDatabaseUrl } from '../../policy-service/database/database-url.js';
 import type { CommandResult } from '../command-result.js';
 import type { PolicyDocument } from './document.js';
-import { changedLines, editFiles, type FileEdit, sizeWarnings, without } from './edit.js';
+import { changedLines, editFiles, type FileEdit, sizeWarnings } from './edit.js';
 import { pathsOf, type PolicyOptions } from './options.js';
 
 /** Matches the lines of `review` about fields that release 0.3 does not know. */
@@ -58,7 +58,6 @@ export async function edit(
       warnings: [...(warn?.(file) ?? []), ...formerMasterWarnings(file), ...sizeWarnings(policy)].map(
         (text) => `Warning: ${named(text)}.`,
       ),
-      ofService: without(policy.mistakes(), problems).map(named),
     };
   });
   const files = reports.map(({ json }) => json);
@@ -66,27 +65,17 @@ export async function edit(
     [...reports.flatMap(({ text }) => text), ...new Set(reports.flatMap(({ notes }) => notes))],
     { ...files.at(-1), ...(files.length > 1 && { files }) },
     reports.flatMap(({ problems }) => problems),
-    reports.flatMap(({ ofService }) => ofService),
     reports.flatMap(({ warnings }) => warnings),
   );
 }
 
-/**
- * A mistake elsewhere does not hold up a revocation, but the KMS may not apply all of such a file.
- * @param ofService leave the exit status alone, because the file may be that of a KMS for which they are no mistakes
- */
+/** A mistake elsewhere does not hold up a revocation, but the KMS may not apply all of such a file. */
 export function withProblems(
   text: readonly string[],
   json: object,
   problems: readonly string[],
-  ofService: readonly string[],
-  ofEdit: readonly string[] = [],
+  warnings: readonly string[] = [],
 ): CommandResult {
-  const warnings = ofService.map(
-    (mistake) =>
-      `Warning: the policy service and a KMS take this for a mistake, and refuse what it concerns: ${mistake}`,
-  );
-  warnings.push(...ofEdit);
   return {
     text: [...text, ...problems.map((problem) => `mistake in the file: ${problem}`)],
     warnings,

@@ -99,7 +99,7 @@ function attemptImport(
   if (hash === newest?.hash && !isLost)
     return { next: null, result: { text: [`${url} has this policy already`], json } };
   if (newest !== null) assertReplaceable(file, base, newest, replace);
-  const mistakes = without(policy.mistakes(), before.mistakes());
+  const mistakes = without(policy.review().problems, before.review().problems);
   if (mistakes.length > 0) throw refused(`${file} has mistakes: ${mistakes.join('; ')}`);
 
   assertNoLeakedVersion(file, before, policy);

@@ -17,7 +17,7 @@ import { pinWarnings } from '../config/pinned-cas.js';
 import { SeenRevision } from './seen-revision.js';
 import type { SignOfRoot } from './sign-of-root.js';
 import { IMAGES_FORMAT, KnownImagesFile, NO_KNOWN_IMAGES } from '../../verifier/images/known-images-file.js';
-import { STRICT_POLICY_FORMAT } from './file/policy-format.js';
+import { POLICY_FORMAT } from './file/policy-format.js';
 import { type FileNews, type Format, type Parts, WatchedJsonFile } from '../../lib/config/watched-json-file.js';
 import { Failover } from './webhook/failover.js';
 import { probeWebhook } from './webhook/probe-webhook.js';
@@ -200,7 +200,10 @@ function whoDecides(
         forAnybody: chain.forAnybody,
         names: ANY_KEY_NAME,
         assertUsable: () => chain.assertUsable(),
-        signOfRoot: async () => ((await chain.currentRoot()) === undefined ? null : 'root'),
+        signOfRoot: async () => {
+          const [current, published] = await Promise.all([chain.currentRoot(), chain.publishedRoot()]);
+          return current === undefined && published === null ? null : 'root';
+        },
         warnings: () => chain.warnings(),
         metrics: () => chainMetrics(chain),
         close: () => void chain.close(),
@@ -215,7 +218,7 @@ function whoDecides(
       };
     case 'file': {
       const { path, gracePeriodSeconds } = config;
-      const numbered = new NumberedFile((format) => watch(path, gracePeriodSeconds, format), STRICT_POLICY_FORMAT, log);
+      const numbered = new NumberedFile((format) => watch(path, gracePeriodSeconds, format), POLICY_FORMAT, log);
       const file = new FilePolicy(heldAgainst(seen, numbered));
       const isStale = (): boolean => numbered.file.missingSeconds > 0;
       return {

@@ -31,8 +31,7 @@ export const mergeAdvice = (path: string): string =>
   `Repeat in ${path} every revocation that only the fetched file has, whatever its revision. Repeat its other edits too, unless it is an old copy, as after a restore.`;
 
 /**
- * Reports how a policy file or the database differs from the policy in force, and the mistakes in it. A policy can be
- * read strictly or leniently, and the mistakes are those of the reading that the replicas use.
+ * Reports how a policy file or the database differs from the policy in force, and the mistakes in it.
  * @param replicas the replicas that show the digest of their policy
  */
 export function* inForceFindings(file: PolicyFile, replicas: readonly Serving[]): Iterable<Finding> {
@@ -41,20 +40,14 @@ export function* inForceFindings(file: PolicyFile, replicas: readonly Serving[])
     const difference = differenceOf(file, replicas.map(withoutHighestRevision));
     if (difference !== null) yield differenceFinding(file, difference);
   }
-  const { path, problems: lenientProblems, mistakes: strictProblems } = file;
-  for (const text of isReadStrictly(file, replicas) ? strictProblems : lenientProblems)
+  const { path, problems } = file;
+  for (const text of problems)
     yield finding('POLICY_MISTAKE', path, `${path}: ${text}`);
 }
 
 /** A proxy may repeat that revision for any content, so that the replica serves until it is replaced. */
 const withoutHighestRevision = (replica: Serving): Serving =>
   replica.revision?.number === MAX_REVISION ? { ...replica, revision: null } : replica;
-
-/** True if the strict and the lenient reading of the file differ, and a replica has the strict one. */
-function isReadStrictly({ digests }: PolicyFile, replicas: readonly Serving[]): boolean {
-  const [strict, lenient] = digests;
-  return strict !== lenient && replicas.some(({ policyDigest }) => policyDigest === strict);
-}
 
 /**
  * Reports the replicas whose policy is not the one in the database. `numberBefore` is the database's revision from

@@ -3,7 +3,6 @@
 import type { PolicyParts } from '../../../kms/policy/file/policy-format.js';
 import type { PolicyDocument } from '../../policy/document.js';
 import { loadPolicy } from '../../policy/edit.js';
-import { OLDER_READERS } from '../../policy/platforms.js';
 import { tokenForMachine } from './admin-tokens.js';
 import { about, type Finding, finding, PersonMustAct, Stopped } from '../finding.js';
 import { type FleetFile, hasDatabase, type ReplicaEntry } from '../../shared/fleet-file/fleet-file.js';
@@ -189,7 +188,7 @@ async function addToPolicy(run: Run, machine: Machine): Promise<void> {
       `Note: the policy now has a revision. After each edit by hand, run \`dstack policy renumber ${policyOptions(fleet)}\`.`,
     );
   if (addedPlatforms !== null && !hasDatabase(fleet))
-    say(`Note: the policy now allows KMSs only on ${addedPlatforms.join(', ')}, and ${OLDER_READERS}.`);
+    say(`Note: the policy now allows KMSs only on ${addedPlatforms.join(', ')}.`);
 }
 
 /**

@@ -11,10 +11,10 @@ import { addPendingEdits, recordsOf } from '../../shared/fleet-folder/records.js
  * is saved, so that a command which is killed in between still recognizes its edit.
  */
 export function notePendingEdit(fleet: FleetFile, edit: (policy: PolicyDocument) => void): Promise<void> {
-  const edits = fleet.policyFiles.map(loadPolicyFile).flatMap((policy) => {
-    const before = policy.digests();
+  const edits = fleet.policyFiles.map(loadPolicyFile).map((policy) => {
+    const from = policy.digest;
     edit(policy);
-    return policy.digests().map((to, index) => ({ from: before[index] ?? to, to }));
+    return { from, to: policy.digest };
   });
   return addPendingEdits(fleet, edits);
 }

@@ -46,9 +46,7 @@ export interface PolicyFile {
   /** Every setting, as `dstack policy list` prints it. */
   readonly lines: readonly string[];
   readonly problems: readonly string[];
-  /** The problems that the strict reading finds. `problems` has those of the lenient one. */
-  readonly mistakes: readonly string[];
-  /** A replica shows one of these while this file is in force: that of the strict reading, or that of the lenient one. */
+  /** A replica shows one of these while this file is in force. */
   readonly digests: readonly string[];
   /** The digests that the file had before each edit of the fleet commands that has not been seen in force. */
   readonly earlierDigests: readonly string[];
@@ -234,7 +232,7 @@ export async function readPolicies(fleet: FleetFile, before?: PolicyFile): Promi
 async function readPolicy(fleet: FleetFile, path: string, before?: PolicyFile): Promise<PolicyFile> {
   const policy = await loadPolicy(path);
   const { parts, problems, lines } = policy.review();
-  const digests = policy.digests();
+  const digests = [policy.digest];
   return {
     path,
     isDatabase: hasDatabase(fleet),
@@ -245,7 +243,6 @@ async function readPolicy(fleet: FleetFile, path: string, before?: PolicyFile): 
     parts,
     lines,
     problems,
-    mistakes: policy.mistakes(),
     digests,
     earlierDigests: digestsBefore(fleet, digests),
   };

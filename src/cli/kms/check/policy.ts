@@ -7,7 +7,7 @@ import type { KmsConfig } from '../../../kms/config/kms-config.js';
 import { createChainPolicy } from '../../../kms/policy/chain/chain-policy.js';
 import { IMAGES_FORMAT } from '../../../verifier/images/known-images-file.js';
 import { readJsonFile } from '../../../lib/config/json-file.js';
-import { STRICT_POLICY_FORMAT } from '../../../kms/policy/file/policy-format.js';
+import { POLICY_FORMAT } from '../../../kms/policy/file/policy-format.js';
 import { probeWebhook } from '../../../kms/policy/webhook/probe-webhook.js';
 import { concernsIn, type ServiceWarning } from '../../../kms/policy/webhook/service-concerns.js';
 import type { Format, Parts } from '../../../lib/config/watched-json-file.js';
@@ -75,7 +75,7 @@ export function tryPolicy({ authApi, enforceSelfAuthorization }: KmsConfig): Pro
         says: 'every genuine caller gets keys',
       }));
     case 'file':
-      return tryFile('policy', authApi.path, STRICT_POLICY_FORMAT, ({ general, kms, apps }) => {
+      return tryFile('policy', authApi.path, POLICY_FORMAT, ({ general, kms, apps }) => {
         const counts = `${apps?.size ?? 0} applications, ${general?.osImages.length ?? 0} OS images, ${kms?.mrAggregated.length ?? 0} KMSs`;
         const deniesDevices = kms?.allowAnyDevice === false && kms.devices.length === 0;
         if ((kms?.mrAggregated.length === 0 || deniesDevices) && enforceSelfAuthorization)

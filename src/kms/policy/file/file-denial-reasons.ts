@@ -99,10 +99,9 @@ function hasTicket({ launchTicketHash }: BootInfo, { launchTickets }: AppRules):
   return launchTickets === null || (launchTicketHash !== undefined && launchTickets.includes(launchTicketHash));
 }
 
-/** An empty list allows any device, unless `allowAnyDevice` is explicitly false (notes/kms.md section 16.3). */
 function allowsDevice({ deviceId, legacyDeviceId }: BootInfo, list: DeviceRules): boolean {
   return (
-    (list.allowAnyDevice ?? list.devices.length === 0) ||
+    list.allowAnyDevice === true ||
     list.devices.some((id) => id === deviceId || id === legacyDeviceId)
   );
 }

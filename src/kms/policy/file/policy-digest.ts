@@ -53,7 +53,7 @@ const appsLine = perObject((written: Apps): string[] => {
 
 /** Devices count only where they decide: an entry that lists no measurement allows nothing on any of them. */
 function withDevices<Rules extends DeviceRules>(rules: Rules, measurements: readonly string[]): Rules {
-  const allowAnyDevice = measurements.length === 0 || (rules.allowAnyDevice ?? rules.devices.length === 0);
+  const allowAnyDevice = measurements.length === 0 || rules.allowAnyDevice === true;
   return { ...rules, allowAnyDevice, devices: allowAnyDevice ? [] : rules.devices };
 }
 

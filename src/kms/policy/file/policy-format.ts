@@ -37,10 +37,7 @@ const hexList = z.array(hex).max(65_536).default([]);
  */
 const device = hex.transform((id) => (id.length === 128 ? bytesToHex(sha256(Buffer.from(id, 'hex'))) : id));
 
-/**
- * Replaces a malformed hash in a shared list. It matches nothing, and it keeps a list of devices from becoming empty,
- * which would allow any device.
- */
+/** Replaces a malformed hash in a shared list. It matches nothing, and keeps the places of the others. */
 const NO_HASH = 'malformed';
 const orNoHash = (element: z.ZodType<string>) =>
   z
@@ -171,13 +168,16 @@ const NOTHING: PolicyParts = { general: null, statuses: null, kms: null, apps: n
 
 /**
  * The auth-simple format (notes/kms.md section 16.3) with `osImages`, `launchTickets`, `minimumGpu…` and `declaredKeys` of
- * an application added. Unknown keys are errors, not ignored: a mistyped `devices` would allow any. An application's entry
+ * an application added. Unknown keys are errors, not ignored: a mistyped `launchTickets` would waive the ticket. An application's entry
  * is accepted or refused as a whole, and does not affect others.
+ *
+ * `null` is a mistake, since a generator writes it for a value that it lacks. An absent `allowAnyDevice` is false, as in upstream
+ * dstack 0.6, so removing the last device opens nothing. An entry that this leaves without any device is a mistake too.
  */
 export const POLICY_FORMAT: Format<PolicyParts> = {
   name: 'policy file',
   nothing: NOTHING,
-  understand: (json, conflicts = []) => understand(json, conflicts, false),
+  understand: (json, conflicts = []) => understand(json, conflicts),
   *lines({ general: generalRules, statuses, kms: kmsRules, apps }) {
     yield* linesOf('', { ...generalRules, allowedTcbStatuses: statuses }, GENERAL_DEFAULTS);
     yield* linesOf('kms.', kmsRules ?? {}, KMS_DEFAULTS);
@@ -191,22 +191,11 @@ export const POLICY_FORMAT: Format<PolicyParts> = {
   },
 };
 
-/**
- * The second edition of the strict profile takes `null` for malformed: a generator writes it for a value that it lacks.
- * It also takes an absent `allowAnyDevice` for false, as dstack 0.6 does, so removing the last device opens nothing.
- * An entry that this leaves without any device is a mistake. The policy service reads every file in this way.
- */
-export const STRICT_POLICY_FORMAT: Format<PolicyParts> = {
-  ...POLICY_FORMAT,
-  understand: (json, conflicts = []) => understand(json, conflicts, true),
-};
-
 type Conflicts = NonNullable<Parameters<Format<PolicyParts>['understand']>[1]>;
 
 function understand(
   json: unknown,
   conflicts: Conflicts,
-  isStrict: boolean,
 ): ReturnType<Format<PolicyParts>['understand']> {
   if (!isJsonObject(json)) return { parts: NOTHING, problems: ['must be an object'] };
   const { kms: kmsJson = {}, apps: appsJson = {}, revision, basedOn, lineage, ...generalJson } = json;
@@ -220,30 +209,26 @@ function understand(
   for (const key of ofApps) apps?.set(plainHex(String(key.path[1])), duplicateProblem(key));
   const silent: string[] = [];
   const withDeviceDefault = <Rules extends DeviceRules>(path: string, rules: Rules, listed: string[]): Rules => {
-    if (!isStrict) return rules;
     if (listed.length > 0 && isSilentAboutDevices(rules))
       silent.push(`${path}.allowAnyDevice: must be true or false where no device is listed`);
     return { ...rules, allowAnyDevice: rules.allowAnyDevice ?? false };
   };
   const generalNulls = generalRules.success ? nullsIn('', generalJson) : [];
-  const appNulls: string[] = [];
   const roots = Math.max(1, generalRules.data?.rootEpochs.length ?? Infinity);
   for (const [name, entry] of Object.entries(isJsonObject(appsJson) ? appsJson : {})) {
     const id = plainHex(name);
     const nulls = typeof apps?.get(id) === 'object' ? nullsIn(`apps.${name}.`, entry) : [];
-    appNulls.push(...nulls);
     const rules = apps?.get(id);
     if (typeof rules === 'object') apps?.set(id, withDeviceDefault(`apps.${id}`, rules, rules.composeHashes));
     if (typeof rules === 'object' && (rules.rootEpoch ?? 0) >= roots)
       apps?.set(id, `apps.${name}.rootEpoch: must be the index of an entry of rootEpochs`);
-    if (isStrict && nulls.length > 0) apps?.set(id, nulls.join('; '));
+    if (nulls.length > 0) apps?.set(id, nulls.join('; '));
     if (apps !== null && typeof apps.get(id) === 'string') {
       noteMalformedEntry(apps, id, entry);
       noteUnreadableStay(apps, entry);
     }
   }
-  const refused = isStrict ? generalNulls : [];
-  const shared = ambiguous.has('general') || refused.length > 0 ? null : (generalRules.data ?? null);
+  const shared = ambiguous.has('general') || generalNulls.length > 0 ? null : (generalRules.data ?? null);
   const parts: PolicyParts = {
     general: shared,
     statuses: shared && usableStatuses(shared.allowedTcbStatuses),
@@ -258,13 +243,13 @@ function understand(
     problems: [
       ...ofParts.map(duplicateProblem),
       ...problemsOf(generalRules.error, ''),
-      ...refused,
+      ...generalNulls,
       ...problemsOf(kmsRules.error, 'kms'),
       ...(isJsonObject(appsJson) ? [] : ['apps: must be an object']),
       ...problemsIn(parts),
       ...silent,
     ],
-    warnings: [...warningsAbout(parts), ...(isStrict ? [] : [...generalNulls, ...appNulls])],
+    warnings: [...warningsAbout(parts)],
   };
 }
 

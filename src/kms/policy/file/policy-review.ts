@@ -19,7 +19,7 @@ export interface DeviceRules {
   readonly allowAnyDevice: boolean | null;
 }
 
-/** Such an entry allows no device under the second edition of the strict profile, and otherwise every device. */
+/** Upstream dstack 0.5 and 0.6 disagree about such an entry, so it is a mistake and allows no device. */
 export function isSilentAboutDevices({ allowAnyDevice, devices }: DeviceRules): boolean {
   return typeof allowAnyDevice !== 'boolean' && devices.length === 0;
 }
@@ -39,15 +39,12 @@ export function statusProblems(statuses: readonly string[]): string[] {
   return elementProblems('allowedTcbStatuses', statuses, (status) => status === '' || readEnum(status, TCB_STATUSES));
 }
 
-/** dstack 0.5 and 0.6 disagree about an entry without devices, so the operator is told which meaning it has. */
 export function deviceWarnings(path: string, { devices, allowAnyDevice }: DeviceRules): string[] {
   if (devices.includes(SHARED_ENCLAVE_DEVICE_ID)) return [`${path}: ${SHARED_ENCLAVE_DEVICE_WARNING}`];
   if (devices.includes(MASKED_CHIP_DEVICE_ID))
     return [`${path}: lists the device id of an AMD host that hides its chip id, which allows every such host`];
   if (allowAnyDevice === true || devices.length > 0) return [];
-  return allowAnyDevice === false
-    ? [`${path}: denies every device, since it lists none and allowAnyDevice is not true`]
-    : [`${path}: allows any device, since it lists none and has no allowAnyDevice; set that to true or false`];
+  return [`${path}: denies every device, since it lists none and allowAnyDevice is not true`];
 }
 
 /** An empty list of devices can mean any device, so an operator may expect the same of these lists. */

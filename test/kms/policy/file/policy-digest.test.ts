@@ -4,14 +4,13 @@ import {
   type AppRules,
   type GeneralRules,
   POLICY_FORMAT,
-  STRICT_POLICY_FORMAT,
 } from '../../../../src/kms/policy/file/policy-format.js';
 
 const [ID, A, B] = ['ab'.repeat(20), 'aa'.repeat(32), 'bb'.repeat(32)];
 const ROOTS = [A, B].map((key) => ({ caPubkey: key, k256Pubkey: key }));
 const ENTRY = { composeHashes: [A, B], devices: [A], currentAppEpoch: 1 };
 const POLICY = { gatewayAppId: ID, osImages: [A, B], rootEpochs: ROOTS, apps: { [ID]: ENTRY } };
-const digest = (json: object, format = POLICY_FORMAT): string => policyDigest(format.understand(json).parts);
+const digest = (json: object): string => policyDigest(POLICY_FORMAT.understand(json).parts);
 const loud = (hex: string): string => `0x${hex.toUpperCase()}`;
 
 it('is the same for every spelling', () => {
@@ -19,7 +18,6 @@ it('is the same for every spelling', () => {
   const defaults = { allowedTcbStatuses: ['UpToDate'], currentRootEpoch: 0, kms: {} };
   const other = { ...defaults, ...POLICY, gatewayAppId: loud(ID), osImages: [loud(B), A], apps: { [loud(ID)]: entry } };
   expect(digest(other)).toBe(digest(POLICY));
-  expect(digest(POLICY, STRICT_POLICY_FORMAT)).toBe(digest(POLICY));
 });
 
 it('stays the same in later releases, since replicas of two releases compare it', () => {
@@ -63,7 +61,7 @@ it('differs for every field', () => {
   };
   const digests = [
     ...[{}, 1, { mrAggregated: [A] }, { mrAggregated: [A], devices: [A] }].map((kms) => digest({ ...POLICY, kms })),
-    digest({ ...POLICY, kms: { mrAggregated: [A] } }, STRICT_POLICY_FORMAT),
+    digest({ ...POLICY, kms: { mrAggregated: [A], allowAnyDevice: true } }),
     ...Object.entries(general).map(([field, value]) => digest({ ...POLICY, [field]: value })),
     ...Object.entries(app).map(([field, value]) => digest({ ...POLICY, apps: { [ID]: { ...ENTRY, [field]: value } } })),
   ];
