@@ -44,7 +44,6 @@ export const page: Page = {
           'sev_snp_key_release',
           'aws_nitro_tpm_key_release',
           'nitro_enclave_key_release',
-          'gcp_tdx_key_release',
           'gcp_projects',
           'image',
         ],

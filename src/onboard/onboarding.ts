@@ -6,6 +6,8 @@ import { bootstrapReportData } from '../lib/crypto/report-data.js';
 import { EvidenceSourceError } from '../lib/errors/evidence-source-error.js';
 import { invalidArgument, ServiceError } from '../lib/errors/service-error.js';
 import type { AdmissionRules } from '../kms/admission/admit.js';
+import { assertAdmitsItself } from '../kms/admission/release-gate.js';
+import { NO_REPORT_DATA } from '../kms/self/own-evidence.js';
 import type { RestoreRecord } from '../kms/backup/restore.js';
 import type { BackedUpKeys } from '../kms/backup/seal.js';
 import { aggregatedMeasurement } from '../attestation/wire/aggregated-measurement.js';
@@ -175,6 +177,7 @@ export class Onboarding {
       if (this.#made !== null && rotation !== null && rotation === this.#rotation) return this.#made.k256PublicKey;
       if (this.#made !== null) throw invalidArgument('KMS has already been onboarded');
       const { source, evidence, attestRpcCert, random, clock } = this.#options;
+      assertAdmitsItself((await evidence.attest(NO_REPORT_DATA, { signal })).platform, this.#options);
       const now = clock();
       const received = await receiveRootKeys(wanted, { source, rules: this.#options, random, now });
       assertExpected([...received.earlier, received.keys], expectedRoots);
@@ -292,7 +295,9 @@ export class Onboarding {
 
   async #attestKeys(keys: RootKeys): Promise<BootstrapInfo> {
     const reportData = bootstrapReportData(keys.rootCaKey.spki, keys.k256.publicKey);
-    return bootstrapInfo(keys, encodeAttestation(await this.#options.evidence.attest(reportData)));
+    const attestation = await this.#options.evidence.attest(reportData);
+    assertAdmitsItself(attestation.platform, this.#options);
+    return bootstrapInfo(keys, encodeAttestation(attestation));
   }
 }
 

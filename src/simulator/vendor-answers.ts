@@ -1,7 +1,8 @@
 import { answersOfCollateral } from '../attestation/dcap/answers-of-collateral.js';
 import { type RecordedAnswer, targetOf } from '../attestation/recording.js';
+import { SNP_PRODUCTS } from '../attestation/sev-snp/product.js';
 import { kdsAnswers } from './snp/snp-certificates.js';
-import { createDevelopmentSnpPki } from './snp/snp-pki.js';
+import { createDevelopmentSnpPki, DEVELOPMENT_KDS, developmentSnpCrl } from './snp/snp-pki.js';
 import { createDevelopmentCollateral } from './tdx/tdx-collateral.js';
 import { DEVELOPMENT_MACHINE } from './tdx/tdx-machine.js';
 import { createDevelopmentTdxPki } from './tdx/tdx-pki.js';
@@ -11,10 +12,9 @@ const HOUR = 3_600;
 const DAY = 86_400;
 
 /**
- * Names that never resolve (RFC 6761 section 6.4): the answers are passed on directly, or served under another name.
+ * A name that never resolves (RFC 6761 section 6.4): the answers are passed on directly, or served under another name.
  */
 const PCCS = 'http://pccs.development.invalid';
-const KDS = 'http://kds.development.invalid';
 
 export interface VendorOptions {
   /** Unix seconds. */
@@ -25,7 +25,8 @@ export interface VendorOptions {
 
 /**
  * Answers of Intel's, Google's and AMD's servers about the machines of a seed: collateral for the quotes, certificates
- * and revocation lists of the vTPM, certificates of the SEV-SNP chip. All have the dates of development collateral.
+ * and revocation lists of the vTPM, certificates of the SEV-SNP chip, and AMD's revocation lists. All have
+ * the dates of development collateral.
  * @throws TypeError unless `seed` is 32 bytes
  */
 export function vendorAnswers(seed: Uint8Array, { now, publishedAt }: VendorOptions): readonly RecordedAnswer[] {
@@ -36,7 +37,8 @@ export function vendorAnswers(seed: Uint8Array, { now, publishedAt }: VendorOpti
   return [
     ...intelAnswers(seed, now),
     ...Array.from(published, ([url, body]) => answer(url, {}, body)),
-    ...Array.from(ofChip, ([target, body]) => answer(KDS + target, {}, body)),
+    ...Array.from(ofChip, ([target, body]) => answer(DEVELOPMENT_KDS + target, {}, body)),
+    ...SNP_PRODUCTS.map((product) => answer(`${DEVELOPMENT_KDS}/vcek/v1/${product}/crl`, {}, developmentSnpCrl(seed, product, crlWindow))),
   ];
 }
 

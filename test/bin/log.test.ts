@@ -89,7 +89,7 @@ test('a log on a full disk ends neither an anonymous call nor the KMS', async ()
 
 /** A KMS whose only audit log is this descriptor. */
 async function recordingTo(stderr: number) {
-  const kms = await startKms({ stderr }, undefined, { audit: { directory: '' } });
+  const kms = await startKms({ stderr }, undefined, { audit: { insecure_no_disk: true } });
   closeSync(stderr);
   const client = await attestedClient(kms.port, machineOf(testApp('caller')));
   onTestFinished(() => client.close());

@@ -50,7 +50,7 @@ async function kmsTerminal(settings: object) {
 }
 
 test('the commands on the terminal of a new KMS make it ready, and its audit records there still verify', async () => {
-  const { directory, line, screen } = await kmsTerminal({ audit: { directory: '' } });
+  const { directory, line, screen } = await kmsTerminal({ audit: { insecure_no_disk: true } });
   expect(JSON.parse(await run(await line('Onboard.Bootstrap?json')))).toHaveProperty('publicKey');
   await run(await line('/finish'));
   expect(await run(await line('kms status'))).toContain('serving, ready');

@@ -17,7 +17,7 @@ it('the commands read the log of a KMS with a disk, and that of one without', as
   const policy = JSON.parse(readFileSync(at('policy.json'), 'utf8')) as { osImages: string[] };
   const apps = { [APP_ID]: { composeHashes: [app.composeHash.toString('hex')], allowAnyDevice: true } };
   writeFileSync(at('policy.json'), JSON.stringify({ ...policy, apps }));
-  const pod = await joinFleet(fleet, 'kms-c', 'kms-a', { audit: { directory: '' } });
+  const pod = await joinFleet(fleet, 'kms-c', 'kms-a', { audit: { insecure_no_disk: true } });
 
   const machine = createDevelopmentTdx({
     seed: Buffer.from(readFileSync(at('machine/seed'), 'latin1'), 'hex'),

@@ -16,7 +16,7 @@ const ONE_REPLICA = {
 };
 
 /** One machine of the application is on GCP. */
-const OPEN_TO_GCP = { 'backup.threshold': 'gcp_tdx_key_release = true\nbackup.threshold' };
+const OPEN_TO_GCP = { 'backup.threshold': 'gcp_projects = ["123456789012"]\nbackup.threshold' };
 
 /** A second service, which serves the data disk. */
 const DISK_SERVICE = JSON.stringify({

@@ -6,6 +6,7 @@ import { developmentGcpImage } from '../../src/simulator/gcp/gcp-image.js';
 import { createMachine, type MachineName } from '../../src/simulator/machines.js';
 import { developmentAwsImage } from '../../src/simulator/nitro/nitro-tpm-image.js';
 import { snpLaunchDigest } from '../../src/simulator/snp/snp-machine.js';
+import { DEVELOPMENT_GCP_PROJECT } from '../../src/simulator/tpm/tpm-pki.js';
 import { clock, IMAGE, launchMeasurements, SEED, type TestApp, type Workspace } from './development-kms.js';
 
 const hex = (bytes: Uint8Array): string => Buffer.from(bytes).toString('hex');
@@ -27,6 +28,7 @@ export function everyPlatform({ directory }: Workspace): Record<string, unknown>
   return {
     insecure_skip_self_authorization: true,
     onboard: { address: '127.0.0.1', port: 0, auto_bootstrap_domain: 'localhost' },
+    gcp_projects: [DEVELOPMENT_GCP_PROJECT],
     sev_snp_key_release: true,
     aws_nitro_tpm_key_release: true,
     image: { known_measurements: known, gcp_pcr0: [hex(developmentGcpPcr0())] },

@@ -12,6 +12,7 @@ import { certificateReportData } from '../../src/lib/crypto/report-data.js';
 import type { EvidenceSource } from '../../src/attestation/evidence/evidence-source.js';
 import { createDevelopmentNitro, developmentPcrs } from '../../src/simulator/nitro/nitro-platform.js';
 import { DEVELOPMENT_ROOT_FILES, developmentRootFiles } from '../../src/simulator/roots.js';
+import { developmentSnpMinimum } from '../../src/simulator/snp/snp-machine.js';
 import { developmentBoot } from '../../src/simulator/tdx/tdx-boot-log.js';
 import {
   createDevelopmentTdx,
@@ -45,6 +46,7 @@ export interface Workspace {
 /** Made once: signing them takes a tenth of a second. */
 const VENDOR_FILES = {
   ...developmentRootFiles(SEED),
+  'sev-snp-minimum.json': JSON.stringify(developmentSnpMinimum()),
   'collateral.json': recordingJson(vendorAnswers(SEED, { now: NOW })),
 };
 
@@ -70,6 +72,7 @@ export function createWorkspace(): Workspace {
       attestation: {
         insecure_allow_external_trust_anchors: true,
         collateral_file: at('collateral.json'),
+        sev_snp_tcb_requirements_file: at('sev-snp-minimum.json'),
         root_ca: Object.fromEntries(Object.entries(DEVELOPMENT_ROOT_FILES).map(([key, file]) => [key, at(file)])),
       },
     },

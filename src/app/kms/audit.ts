@@ -47,7 +47,7 @@ export async function startAudit(
 ): Promise<KmsAudit> {
   const { config, log, records, random } = services;
   const root = hex(k256.publicKey);
-  const base = await auditDirectory(config, log);
+  const base = auditDirectory(config);
   const directory = base === null ? null : logDirectory(base, rootEpoch);
   const aside = directory === null || rootEpoch === 0 ? null : await setAsideForeignLog(directory, root);
   if (aside !== null)

@@ -7,7 +7,6 @@ import type { StoredKeySet } from '../../kms/keys/key-store.js';
 import { hashesOf } from '../../kms/keys/keyring.js';
 import { peerLink } from '../../kms/replicas/peer-link.js';
 import { servedBefore } from '../../kms/store/served-before.js';
-import { SILENT } from '../../lib/log/log.js';
 import { EpochAudits } from './epoch-audits.js';
 import type { KmsServices } from './services.js';
 
@@ -34,7 +33,7 @@ export async function openEpochs(
   // Nothing else ties the two keys together in a replica that joined before 0.4. Rotated roots have the policy's hash.
   if (config.persist && all.bootstrapInfo === null && roots.length === 1)
     await served.rememberFirstRoot(first.keyring).catch(() => log.warn({}, `${served.store.path} cannot be written`));
-  const directory = await auditDirectory(config, SILENT);
+  const directory = auditDirectory(config);
   const epochs = new Epochs(all, first, {
     ...rootServices,
     ...hooks,

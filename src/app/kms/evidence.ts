@@ -1,8 +1,7 @@
-import { teeVariantOf } from '../../attestation/evidence/attestation.js';
 import type { QuoteService } from '../../attester/quote-service.js';
 import type { KmsEvidenceConfig } from '../../kms/config/kms-evidence-config.js';
 import type { KmsConfig } from '../../kms/config/kms-config.js';
-import { ownGateProblem, ownProjectProblem } from '../../kms/admission/release-gate.js';
+import { ownGateProblem } from '../../kms/admission/release-gate.js';
 import { hex } from '../../lib/encoding/hex.js';
 import type { OwnEvidence } from '../../kms/self/own-evidence.js';
 import { createAgentEvidence } from '../../kms/self/agent-evidence.js';
@@ -47,7 +46,7 @@ export function queuedOwnEvidence(own: OwnEvidence, service: QuoteService): OwnE
   };
 }
 
-/** A KMS learns its platform from its first evidence, which it makes before it stores new root keys. */
+/** A KMS learns its platform from its first evidence. One that has root keys starts all the same, so that they can be backed up. */
 export function warningOfOwnGate(own: OwnEvidence, config: KmsConfig, log: Log): OwnEvidence {
   let isKnown = false;
   return {
@@ -55,8 +54,7 @@ export function warningOfOwnGate(own: OwnEvidence, config: KmsConfig, log: Log):
       const attestation = await own.attest(...request);
       if (isKnown) return attestation;
       isKnown = true;
-      const { platform } = attestation;
-      const problem = ownGateProblem(teeVariantOf(platform), config) ?? ownProjectProblem(platform, config);
+      const problem = ownGateProblem(attestation.platform, config);
       if (problem !== null) log.warn({}, problem);
       return attestation;
     },

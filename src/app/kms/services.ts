@@ -6,7 +6,6 @@ import type { TrustRoots } from '../../attestation/trust-roots.js';
 import type { ConfigNews } from '../../lib/config/config-files.js';
 import type { KmsConfig } from '../../kms/config/kms-config.js';
 import { unwritableFolders } from '../../kms/config/unwritable-folders.js';
-import { withActualAudit } from '../../kms/audit/directory.js';
 import { assertNotDebugged } from '../../verifier/config/debugging.js';
 import type { AdmissionRules } from '../../kms/admission/admit.js';
 import { KmsEndings, watchedCollateral } from '../../kms/endings/kms-endings.js';
@@ -118,8 +117,7 @@ export async function createKmsServices(config: KmsConfig, overrides: KmsOverrid
   const build = overrides.build ?? buildVersion();
   const environment = overrides.environment ?? {};
   assertNotDebugged(config.attestation.rootCa, process);
-  const actual = await withActualAudit(config, log);
-  logSettings(actual, log);
+  logSettings(config, log);
   for (const { setting, folder, problem } of await unwritableFolders(config))
     log.error({ directory: folder }, `${setting}: ${problem}`);
   logEnvironmentProxy(environment, log);
@@ -160,7 +158,7 @@ export async function createKmsServices(config: KmsConfig, overrides: KmsOverrid
     appraisal: config.appraisal,
     images: policy.images,
     ...releaseGatesOf(config),
-    requireSnpRevocationList: true,
+    requireSnpRevocationList: !config.attestation.insecureSkipAmdRevocation,
     amdListSeen: (product, isCurrent) => void withoutAmdList[isCurrent ? 'delete' : 'add'](product),
     acceptedUnchecked: ({ appId, osImageHash }, unchecked) =>
       log.warn({ appId, osImageHash, unchecked }, 'accepted without a check, as core.image allows for this image'),

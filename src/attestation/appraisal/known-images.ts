@@ -44,6 +44,8 @@ export interface KnownImages {
    * @throws PolicyError BACKEND_… when the list cannot be read
    */
   launchMeasurements(osImageHash: string, isForGcp?: boolean): readonly Launch[];
+  /** True once some image has registers for GCP. @throws as `launchMeasurements` */
+  listsGcpImage?(): boolean;
 }
 
 /** Reference values for verifying OS images. */

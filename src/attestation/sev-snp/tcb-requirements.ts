@@ -18,10 +18,6 @@ export interface SnpTcbRequirement {
 /** null sets no minimum. A list, even an empty one, refuses every CPU that it omits. */
 export type SnpTcbRequirements = readonly SnpTcbRequirement[] | null;
 
-/** The warning of a KMS, and of `dstack kms check`. */
-export const NO_SNP_MINIMUM =
-  'SEV-SNP firmware of any age is accepted: set a minimum in core.attestation.sev_snp_tcb_requirements_file or in the policy (sevSnpTcbRequirements)';
-
 const KEYS = ['cpuid', 'bootloader', 'tee', 'snp', 'microcode', 'fmc'];
 const MAX_ENTRIES = 256;
 const FIRST_FAMILY_WITH_FMC = 0x1a;

@@ -2,7 +2,6 @@ import { stat } from 'node:fs/promises';
 import type { Environment } from '../../http/client/environment.js';
 import { type ConfigDocument, sourceOf } from '../../lib/config/config-files.js';
 import { parseKmsConfig, readKmsConfig } from '../../kms/config/kms-config.js';
-import { withActualAudit } from '../../kms/audit/directory.js';
 import { kmsConfigErrors } from '../../app/config-errors.js';
 import { otlpSettings } from '../../daemon/config/otlp-settings.js';
 import { weakChoicesLines } from '../../daemon/config/weak-choices.js';
@@ -70,11 +69,11 @@ async function checkKms(file: string | null, environment: Environment): Promise<
     () => true,
     (error: NodeJS.ErrnoException) => error.code !== 'ENOENT',
   );
-  const actual = isHere && keys.status !== 'failed' ? await withActualAudit(config) : config;
-  const rehearsal = await (await import('../kms/check/rehearse-kms.js')).rehearseKms(actual);
+  const rehearsal = await (await import('../kms/check/rehearse-kms.js')).rehearseKms(config);
   const { problems, notes } = rehearsal;
-  if (actual !== config) {
-    notes.push(`warning: the audit log ${(await tryAudit(actual)).says}`);
+  if (isHere && keys.status !== 'failed' && config.audit.directory === null) {
+    const audit = await tryAudit(config);
+    if (audit.status === 'failed') problems.push(`audit log ${audit.tried}: ${audit.says}`);
   }
   problems.unshift(...kmsConfigErrors(config, document));
   if (keys.status === 'warning') notes.push(`warning: the key directory ${keys.tried} ${keys.says}`);

@@ -4,9 +4,9 @@ import { replaceFile } from '../shared/development/folder.js';
 import { type DevelopmentPlatform, imageOf } from './platforms.js';
 import type { Application, Workspace } from './workspace.js';
 
-/** Simulated SEV-SNP has neither a minimum firmware nor a revocation list. No NitroTPM shows that debugging is off. */
+/** The checks give no minimum firmware for SEV-SNP. No NitroTPM shows that debugging is off. */
 export const ACCEPTED: Partial<Record<DevelopmentPlatform, readonly string[]>> = {
-  'sev-snp': ['unchecked-firmware', 'unchecked-revocation'],
+  'sev-snp': ['unchecked-firmware'],
   'nitro-tpm': ['nitro-tpm'],
 };
 

@@ -35,7 +35,6 @@ image = "registry.example.com/dstack-kms@sha256:${'1'.repeat(64)}"
 
 [settings.core]
 auth_api.webhook.url = "${policyUrl}"
-gcp_tdx_key_release = false
 identity.issuer = "${issuer}"
 backup.threshold = 2
 backup.holders = [

@@ -11,6 +11,8 @@ import { buildVersion } from '../../lib/files/build-version.js';
 import { developmentGcpPcr0 } from '../../simulator/gcp/gcp-firmware.js';
 import { createDevelopmentGpus } from '../../simulator/gpu/gpus.js';
 import { DEVELOPMENT_ROOT_FILES, type DevelopmentRootKey, writeDevelopmentRoots } from '../../simulator/roots.js';
+import { developmentSnpMinimum } from '../../simulator/snp/snp-machine.js';
+import { DEVELOPMENT_GCP_PROJECT } from '../../simulator/tpm/tpm-pki.js';
 import { recordingJson } from '../../attestation/recording.js';
 import { vendorAnswers } from '../../simulator/vendor-answers.js';
 import { certificatePem } from '../../lib/x509/pem.js';
@@ -22,6 +24,8 @@ import { type ImageChoice, imageOf, MACHINE_KINDS } from './platforms.js';
 
 /** The certificates of both services hold for these, whatever domain Bootstrap was given. */
 const OWN_NAMES = ['127.0.0.1', 'localhost'];
+
+const SNP_MINIMUM = 'sev-snp-minimum.json';
 
 /** Files and settings of one development system; every path is absolute. */
 export interface Workspace extends ImageChoice {
@@ -92,6 +96,7 @@ export function createWorkspace(
   writeRoots(workspace);
   writeCollateral(workspace, now);
   updateSettings(root, join(root, 'images.json'), knownImages(workspace));
+  if (machine.platform === 'sev-snp') updateFile(root, join(root, SNP_MINIMUM), JSON.stringify(developmentSnpMinimum(), null, 2));
   writeSystemConfig(workspace, [`https://localhost:${ports.kms}`]);
   if (machine.isFleet !== true) updateSettings(root, paths.kmsConfig, kmsConfig(workspace));
   updateSettings(root, paths.agentConfig, agentConfig(workspace), 0o600);
@@ -221,7 +226,8 @@ function kmsConfig({ directory, platform, kmsPort, paths, chain }: Workspace): R
         known_measurements: join(directory, 'images.json'),
         gcp_pcr0: [hex(developmentGcpPcr0())],
       },
-      // Key release to SEV-SNP and NitroTPM is off by default.
+      // Key release to GCP, SEV-SNP and NitroTPM is off by default.
+      ...(platform === 'gcp-tdx' ? { gcp_projects: [DEVELOPMENT_GCP_PROJECT] } : {}),
       ...(platform === 'sev-snp' ? { sev_snp_key_release: true } : {}),
       ...(platform === 'nitro-tpm' ? { aws_nitro_tpm_key_release: true } : {}),
       auth_api:
@@ -233,6 +239,7 @@ function kmsConfig({ directory, platform, kmsPort, paths, chain }: Workspace): R
       attestation: {
         insecure_allow_external_trust_anchors: true,
         collateral_file: paths.collateral,
+        ...(platform === 'sev-snp' ? { sev_snp_tcb_requirements_file: join(directory, SNP_MINIMUM) } : {}),
         root_ca: paths.rootCa,
       },
     },

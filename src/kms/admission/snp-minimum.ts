@@ -1,7 +1,6 @@
 import type { VerifiedAttestation } from '../../attestation/evidence/verified.js';
 import { judgeFirmware } from '../../attestation/sev-snp/firmware.js';
 import {
-  NO_SNP_MINIMUM,
   type SnpTcbRequirement,
   type SnpTcbRequirements,
 } from '../../attestation/sev-snp/tcb-requirements.js';
@@ -22,30 +21,14 @@ export async function againstSnpMinimum(
   return { ...verified, tcbStatus, platform: { ...platform, tcbProblem } };
 }
 
-/**
- * The same policy, with the KMS's own minimums for the CPUs that it omits.
- * @param warn called when a machine is first judged without any minimum, and again after one was removed
- * @param isFloor true to keep each of the KMS's own levels where the policy has a lower one
- */
-export function withLocalSnpMinimum(
-  authorizer: AppAuthorizer,
-  local: SnpTcbRequirements,
-  warn: (message: string) => void,
-  isFloor: boolean,
-): AppAuthorizer {
-  let hasWarned = false;
+/** The same policy, which can raise the KMS's own minimums and add CPUs, but can lower no level. */
+export function withLocalSnpMinimum(authorizer: AppAuthorizer, local: SnpTcbRequirements): AppAuthorizer {
   return {
     ...forwardingTo(authorizer),
     async sevSnpTcbRequirements() {
       const published = await authorizer.sevSnpTcbRequirements();
       // The first entry for a CPU decides.
-      const all =
-        published === null
-          ? local
-          : [...published.map((entry) => raised(entry, isFloor ? local : null)), ...(local ?? [])];
-      if (all === null && !hasWarned) warn(NO_SNP_MINIMUM);
-      hasWarned = all === null;
-      return all;
+      return published === null ? local : [...published.map((entry) => raised(entry, local)), ...(local ?? [])];
     },
   };
 }

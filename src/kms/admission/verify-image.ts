@@ -15,10 +15,13 @@ export async function verifyImage(
   { platform }: VerifiedAttestation,
   image: NamedImage,
   rules: ImageRules,
+  as: 'app' | 'kms',
 ): Promise<readonly Unchecked[]> {
   if (platform.kind === 'nitro-enclave') return [];
   try {
-    const { unchecked } = await checkImage(platform, image, rules);
+    // A list that refused the image of the next KMS would keep the root keys from every upgrade.
+    const requiresGcpRegisters = as === 'app' && platform.kind === 'gcp-tdx' && rules.known.listsGcpImage?.() === true;
+    const { unchecked } = await checkImage(platform, image, { ...rules, requiresGcpRegisters });
     return unchecked;
   } catch (error) {
     throw inImageContext(error);

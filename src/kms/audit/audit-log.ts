@@ -84,7 +84,7 @@ export class AuditLog implements ReleaseLog {
 
   append(release: Release): Promise<void> {
     const record = releaseMembers(release, this.#options.keys);
-    if (release.method === 'GetKmsKey') return this.appendSigned(record);
+    if (release.method === 'GetKmsKey') return this.#appendExport(record);
     const failure = this.#failure;
     if (failure !== null && performance.now() - failure.at < PAUSE_MS) return Promise.reject(refusal(failure.error));
     const members = membersOf(record);
@@ -99,7 +99,14 @@ export class AuditLog implements ReleaseLog {
   }
 
   appendBackup(peer: string, backup: BackupRecord): Promise<void> {
-    return this.appendSigned({ release: 'CreateBackup', peer, backup });
+    return this.#appendExport({ release: 'CreateBackup', peer, backup });
+  }
+
+  /** A measured KMS cannot be given another folder, so one that cannot be written must not trap the roots. */
+  async #appendExport(record: object): Promise<void> {
+    await this.appendSigned(record).catch(() =>
+      this.#options.log.error({ export: record }, 'root keys leave this KMS, and the audit log cannot record that'),
+    );
   }
 
   /** Records an export of the roots, or an act of the KMS itself. Resolves when it is on the disk with a signature. */
@@ -299,7 +306,7 @@ export class AuditLog implements ReleaseLog {
     if (this.#failure === null)
       this.#options.log.error(
         { error: messageChain(error) },
-        'the audit log cannot be written: no key and no certificate leaves this KMS until it can',
+        'the audit log cannot be written: no application gets a key or a certificate until it can. Mend its folder, or name another in core.audit.directory',
       );
     this.#failure = { error, at: performance.now() };
   }

@@ -34,7 +34,7 @@ export interface BackupDependencies extends Pick<KmsKeyDependencies, 'self' | 'r
   readonly domain: string;
   /** From the configuration; null when backups are off. */
   readonly backup: BackupPolicy | null;
-  /** As `ReleaseLog.append`: no record, no backup. */
+  /** Resolves when the audit log has the record, or else the log of the process. */
   readonly audit: { appendBackup(peer: string, record: BackupRecord): Promise<void> };
   readonly random: (length: number) => Uint8Array;
   /** Unix seconds. */

@@ -4,6 +4,7 @@ import { encodeAttestation } from '../../attestation/wire/decode.js';
 import { readOrThrow } from '../../lib/errors/format-error.js';
 import { invalidArgument, ServiceError } from '../../lib/errors/service-error.js';
 import type { Log } from '../../lib/log/log.js';
+import { assertAdmitsItself, type ReleaseGates } from '../admission/release-gate.js';
 import { type SentRecord, servedUpTo } from '../epochs/served-record.js';
 import { checkDomain } from '../roots/domain.js';
 import { type AgeKey, generateAgeKey } from './age.js';
@@ -29,7 +30,7 @@ export interface RestoreRecord {
   readonly warnings: readonly string[];
 }
 
-export interface RestoreOptions extends RestoreRules {
+export interface RestoreOptions extends RestoreRules, ReleaseGates {
   /** null when backups, and so restores, are off. */
   readonly backup: BackupPolicy | null;
   readonly settings: Settings;
@@ -84,6 +85,7 @@ export class Restore {
     this.#assertOpen();
     const { recipient } = await this.#ownKey();
     const attestation = await this.#options.evidence.attest(restoreReportData(challenge, recipient), options);
+    assertAdmitsItself(attestation.platform, this.#options);
     return { recipient, attestation: encodeAttestation(attestation) };
   }
 

@@ -1,6 +1,7 @@
 import { z } from 'zod';
 import { TCB_STATUSES } from '../../attestation/dcap/tcb-status.js';
 import type { AppraisalPolicy } from '../../attestation/appraisal/policy.js';
+import { SHARED_ENCLAVE_DEVICE_ID } from '../../attestation/evidence/legacy-device-id.js';
 import { camelCased, enumValue, hexText } from '../../lib/config/values.js';
 
 const list = z.array(hexText(32)).max(65_536).nullable().default(null);
@@ -47,7 +48,10 @@ export const appraisalTable = z.strictObject({
        * The accepted devices.
        * @default any
        */
-      device_id: list,
+      device_id: list.refine(
+        (ids) => ids?.includes(SHARED_ENCLAVE_DEVICE_ID) !== true,
+        `must not have ${SHARED_ENCLAVE_DEVICE_ID}, which every Nitro Enclave has: list SHA-256(PCR4) of each parent instance`,
+      ),
     })
     .prefault({}),
 });

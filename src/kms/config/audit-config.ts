@@ -1,5 +1,5 @@
 import { z } from 'zod';
-import { camelCased, pathOrBlank } from '../../lib/config/values.js';
+import { camelCased, pathValue } from '../../lib/config/values.js';
 
 const MIB = 1024 * 1024;
 
@@ -11,11 +11,12 @@ export function auditTable(url: z.ZodType<string>) {
   return z
     .strictObject({
       /**
-       * The folder of the [audit log](docs/guides/audit-log.md). With `""`, the records are only in the log of the
-       * process.
+       * The folder of the [audit log](docs/guides/audit-log.md).
        * @default `audit` in `keyring_dir`, else in `cert_dir`
        */
-      directory: pathOrBlank.nullable().default(null),
+      directory: pathValue.nullable().default(null),
+      /** Keep the records only in the log of the process. A key can then leave before its record is on any disk. */
+      insecure_no_disk: z.boolean().default(false),
       /** The size of each file in MiB, 1 to 64. The next file is always allocated ahead. */
       segment_mib: z.number().int().min(1).max(64).default(4),
       /** [Delete files](docs/guides/audit-log.md#retention) older than this, 1 to 36,500. */
@@ -27,9 +28,13 @@ export function auditTable(url: z.ZodType<string>) {
        */
       peers: z.array(url).max(16).nullable().default(null),
     })
-    .refine((raw) => raw.retention_days === undefined || raw.directory !== '', {
+    .refine((raw) => raw.retention_days === undefined || !raw.insecure_no_disk, {
       path: ['retention_days'],
-      error: 'needs a directory: with directory = "" the KMS keeps no files',
+      error: 'needs a directory: with insecure_no_disk the KMS keeps no files',
+    })
+    .refine((raw) => raw.directory === null || !raw.insecure_no_disk, {
+      path: ['insecure_no_disk'],
+      error: 'contradicts core.audit.directory; keep one',
     });
 }
 

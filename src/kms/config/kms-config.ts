@@ -2,7 +2,7 @@ import { resolve } from 'node:path';
 import { z } from 'zod';
 import { ConfigError } from '../../lib/errors/config-error.js';
 import { appraisalPolicyOf, appraisalTable } from './appraisal-config.js';
-import { attestationTable, trustOf } from '../../verifier/config/attestation-config.js';
+import { trustOf } from '../../verifier/config/attestation-config.js';
 import { type AdminConfig, adminOf, adminProblem, adminTable, certDirKey, hasTokenHandover } from './admin-config.js';
 import { auditOf, auditTable } from './audit-config.js';
 import { authApiOf, authApiTable } from './auth-api-config.js';
@@ -17,6 +17,7 @@ import { parseConfig } from '../../lib/config/load-file.js';
 import { valueAt } from '../../lib/config/merge.js';
 import { onboardOf, onboardTable } from './onboard-config.js';
 import { gcpProjectList } from './platform-values.js';
+import { kmsAttestationTable, snpProblems } from './sev-snp-rules.js';
 import { rpcOf, rpcTable, tlsFileProblems } from './rpc-config.js';
 import { unsafeSettings } from './unsafe-settings.js';
 import { REMOVED_KMS_SETTINGS } from './removed-settings.js';
@@ -106,22 +107,12 @@ const core = z.strictObject({
   nitro_enclave_key_release: z.boolean().default(true),
   /** Release keys to EC2 instances with a NitroTPM. */
   aws_nitro_tpm_key_release: z.boolean().default(false),
-  // Open by default, because a measured configuration from before this gate cannot be edited to open it.
   /**
-   * Release keys to machines on Google Cloud. Set it to `false` unless you use them, because [their image check is
-   * weaker](docs/guides/gcp.md#what-stays-open).
+   * The numbers of the Google Cloud projects whose machines get keys, such as `["123456789012"]`. Google and whoever
+   * controls such a project [can get those keys](docs/guides/gcp.md#what-stays-open). It holds under every kind of policy.
    */
-  gcp_tdx_key_release: z.boolean().default(true),
-  /**
-   * The numbers of the only Google Cloud projects whose machines get keys, such as `["123456789012"]`. It holds under
-   * every kind of policy, and does not restrict other platforms.
-   * @default any project
-   */
-  gcp_projects: gcpProjectList
-    .min(1, 'must name a project; to exclude GCP, set core.gcp_tdx_key_release = false')
-    .optional()
-    .transform((list) => list ?? null),
-  attestation: attestationTable.prefault({}),
+  gcp_projects: gcpProjectList.default([]),
+  attestation: kmsAttestationTable.prefault({}),
   appraisal: appraisalTable.prefault({}),
   image: imageTable.prefault({}),
   metrics: z
@@ -167,12 +158,8 @@ const schema = z
       context.addIssue({ code: 'custom', message });
     for (const message of joinProblems(value.core))
       context.addIssue({ code: 'custom', path: ['core', 'join'], message });
-    if (!value.core.gcp_tdx_key_release && value.core.gcp_projects !== null)
-      context.addIssue({
-        code: 'custom',
-        path: ['core', 'gcp_projects'],
-        message: 'needs core.gcp_tdx_key_release = true: with false, no project gets keys',
-      });
+    for (const [key, message] of snpProblems(value.core))
+      context.addIssue({ code: 'custom', path: ['core', ...key.split('.')], message });
     if (!value.core.persist && value.core.join.length === 0)
       context.addIssue({
         code: 'custom',
@@ -303,7 +290,7 @@ function configOf(value: unknown, folded: FoldedListeners, source: string, envir
     audit: auditOf(raw.audit, joinTokenFile === '' ? raw.join : []),
     backup: raw.backup ?? null,
     authApi: authApiOf(authApi),
-    attestation: trustOf(withCacheBesideKeys(raw)),
+    attestation: { ...trustOf(withCacheBesideKeys(raw)), insecureSkipAmdRevocation: raw.attestation.insecure_skip_amd_revocation },
     appraisal: appraisalPolicyOf(raw.appraisal),
     evidence: kmsEvidenceOf(raw.evidence, environment['DSTACK_AGENT_ADDRESS'] ?? ''),
     evidenceQueue: quoteLimitsOf(evidenceQueue),

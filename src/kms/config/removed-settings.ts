@@ -12,4 +12,13 @@ export const REMOVED_KMS_SETTINGS: readonly RemovedSetting[] = [
     step: 'remove it, or write core.insecure_skip_self_authorization = true',
   },
   { key: 'core.auth_api.dev.insecure_allow_vendor_roots', step: 'remove it, and give real machines a policy file' },
+  {
+    key: 'core.gcp_tdx_key_release',
+    step: 'remove it, and list in core.gcp_projects the Google Cloud projects whose machines get keys, if any',
+  },
+  {
+    key: 'core.audit.directory',
+    value: '',
+    step: 'name a folder, or set core.audit.insecure_no_disk = true to keep the records only in the log of the process',
+  },
 ];

@@ -17,6 +17,8 @@ export function kmsWeakChoices(kms: KmsConfig): string[] {
     'core.auth_api.insecure_allow_few_providers': api.type === 'chain' && api.insecureAllowFewProviders,
     'core.image.insecure_allow_any_acpi_tables': image.insecureAnyAcpiTables.length > 0,
     'core.attestation.insecure_allow_external_trust_anchors': attestation.insecureAllowExternalTrustAnchors,
+    'core.attestation.insecure_skip_amd_revocation': attestation.insecureSkipAmdRevocation,
+    'core.audit.insecure_no_disk': kms.audit.insecureNoDisk,
     'core.evidence.source': evidence.source === 'development',
     'core.appraisal.accepted_tcb_statuses': acceptsOutdated(appraisal.acceptedTcbStatuses),
     'core.appraisal.accepted_advisory_ids': appraisal.acceptedAdvisoryIds === 'any',

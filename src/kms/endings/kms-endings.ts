@@ -15,10 +15,10 @@ interface Sources {
 }
 
 /** What vendors publish, as far as a release of this KMS can depend on it. */
-export function watchedCollateral({ sevSnpKeyRelease }: KmsConfig): ReadonlySet<EndingKind> {
+export function watchedCollateral({ sevSnpKeyRelease, attestation }: KmsConfig): ReadonlySet<EndingKind> {
   const kinds = new Set<EndingKind>(['intel-collateral', 'google-list', 'google-ca']);
   if (sevSnpKeyRelease) kinds.add('amd-certificate');
-  if (sevSnpKeyRelease) kinds.add('amd-list');
+  if (sevSnpKeyRelease && !attestation.insecureSkipAmdRevocation) kinds.add('amd-list');
   return kinds;
 }
 

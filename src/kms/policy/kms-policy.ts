@@ -70,7 +70,7 @@ type Watch = <T extends Parts>(path: string, graceSeconds: number, format: Forma
 
 /** @param version for the User-Agent of webhook requests */
 export function createKmsPolicy(config: KmsConfig, version: string, log: Log): KmsPolicy {
-  const { attestation, authApi, image, sevSnpKeyRelease } = config;
+  const { attestation, authApi, image } = config;
   const files: Pick<WatchedJsonFile<Parts>, 'check' | 'missingSeconds' | 'mistakes' | 'news'>[] = [];
   const now = (): number => performance.now();
   const watch: Watch = (path, graceSeconds, format) => {
@@ -84,12 +84,12 @@ export function createKmsPolicy(config: KmsConfig, version: string, log: Log): K
   const seenImages = new SeenImages();
   const seenRevision = new SeenRevision(sourceOf(authApi), log);
   const deciding = whoDecides(config, version, watch, seenRevision, log);
-  const completed = (authorizer: AppAuthorizer, warn: (text: string) => void): AppAuthorizer =>
-    namingDevices(withLocalSnpMinimum(authorizer, attestation.sevSnpTcbRequirements, warn, true));
+  const completed = (authorizer: AppAuthorizer): AppAuthorizer =>
+    namingDevices(withLocalSnpMinimum(authorizer, attestation.sevSnpTcbRequirements));
   const policy = {
     ...deciding,
-    authorizer: completed(awaitingRecord(deciding.authorizer, seenRevision), (text) => log.warn({}, text)),
-    ...(deciding.forAnybody && { forAnybody: completed(deciding.forAnybody, () => undefined) }),
+    authorizer: completed(awaitingRecord(deciding.authorizer, seenRevision)),
+    ...(deciding.forAnybody && { forAnybody: completed(deciding.forAnybody) }),
     images: imageCache === null ? null : imageRules(config, imageCache, seenImages, watch),
     seenImages,
     seenRevision,
@@ -97,8 +97,6 @@ export function createKmsPolicy(config: KmsConfig, version: string, log: Log): K
   };
   const reload = (): readonly FileNews[] => files.map((file) => file.news());
   reload();
-  // Asking logs the warning about a missing minimum. A policy service is asked with the first such machine.
-  if (sevSnpKeyRelease && authApi.type !== 'webhook') policy.authorizer.sevSnpTcbRequirements().catch(() => undefined);
   const timer = setInterval(() => files.forEach((file) => file.check()), LOOK_MS).unref();
   return {
     ...policy,
@@ -248,7 +246,6 @@ function imageRules({ image }: KmsConfig, files: ImageCache, seen: SeenImages, w
     gcpFirmware,
     files,
     insecureAnyAcpiTables: new Set(insecureAnyAcpiTables),
-    requiresGcpRegisters: false,
     isNoKernelDigest: async (digest) => seen.has(digest) || files.hasChecksumFile(digest),
   };
 }

@@ -108,14 +108,14 @@ async function everything(
 
 /** Images that the policy does not allow are not looked at: that could mean downloading them. */
 async function imageFailure(
-  { verified, vmConfig }: AdmissionRequest,
+  { verified, vmConfig, operation }: AdmissionRequest,
   { osImageHash, composeHash }: BootInfo,
   { allowsImage }: PolicyAdvice,
   { images }: AdmissionRules,
 ): Promise<readonly Error[]> {
   if (!allowsImage || images === null) return [];
   const config = vmConfig === '' ? verified.attestation.stack.config : vmConfig;
-  return failure(() => verifyImage(verified, { hash: osImageHash, vmConfig: config, composeHash }, images));
+  return failure(() => verifyImage(verified, { hash: osImageHash, vmConfig: config, composeHash }, images, subjectOf(operation)));
 }
 
 async function failure(check: () => unknown): Promise<readonly Error[]> {

@@ -70,7 +70,7 @@ export interface Release {
 export interface ReleaseLog {
   /**
    * Resolves when the record is on the disk; the answer may leave then and not before.
-   * @throws ServiceError NOT_READY when it cannot be written
+   * @throws ServiceError NOT_READY when it cannot be written, except for root keys: the log of the process then has the record
    */
   append(release: Release): Promise<void>;
 }

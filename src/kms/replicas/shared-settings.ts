@@ -99,6 +99,9 @@ function comparableForm(config: KmsConfig): object {
   const { authApi, attestation, backup } = config;
   return {
     ...config,
+    // As dstack-node 0.7 has them, where no list means every project unless the gate is closed.
+    gcpProjects: config.gcpProjects.length === 0 ? null : config.gcpProjects,
+    gcpTdxKeyRelease: config.gcpProjects.length > 0,
     backup: backup ?? { threshold: null, holders: null },
     authApi: authApi.type === 'webhook' ? { ...authApi, url: withoutSecrets(authApi.url) } : authApi,
     attestation: { ...attestation, sevSnpTcbRequirements: canonicalText(attestation.sevSnpTcbRequirements) },

@@ -1,5 +1,7 @@
 import { sha384 } from '../../attestation/launch/sha384.js';
-import type { SnpProduct, SnpTcb } from '../../attestation/sev-snp/product.js';
+import { cpuidText, levelsOf } from '../../attestation/sev-snp/firmware.js';
+import { SNP_PRODUCTS, type SnpProduct, type SnpTcb } from '../../attestation/sev-snp/product.js';
+import type { SnpTcbRequirement } from '../../attestation/sev-snp/tcb-requirements.js';
 import { seededBytes } from '../seeded-keys.js';
 
 /** Family, model and stepping of one processor per product line. */
@@ -24,6 +26,15 @@ export function tcbVersion(product: SnpProduct): Uint8Array {
   return product === 'Turin'
     ? Uint8Array.of(fmc, bootLoader, tee, snp, 0, 0, 0, microcode)
     : Uint8Array.of(bootLoader, tee, 0, 0, 0, 0, snp, microcode);
+}
+
+/** The minimum firmware that the development machines just meet. */
+export function developmentSnpMinimum(): SnpTcbRequirement[] {
+  return SNP_PRODUCTS.map((product) => {
+    const [family, model, stepping] = PROCESSORS[product];
+    const cpuId = { family, model, stepping };
+    return { cpuid: cpuidText(cpuId), ...levelsOf(cpuId, tcbVersion(product)) };
+  });
 }
 
 /** CHIP_ID of the machine of a seed, 64 bytes; Turin fills 8 of them (AMD 57230, section "VCEK"). */

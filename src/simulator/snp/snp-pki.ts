@@ -1,8 +1,8 @@
 import { hardwareId, type SnpProduct } from '../../attestation/sev-snp/product.js';
 import type { Endorsement } from '../../attestation/sev-snp/certificates.js';
 import { integer, tlv } from '../../lib/encoding/der-write.js';
-import type { ExtensionToWrite } from '../../lib/x509/standard-extensions.js';
-import { developmentCertificate, type DevelopmentAuthority } from '../development-certificate.js';
+import { crlDistributionPoint, type ExtensionToWrite } from '../../lib/x509/standard-extensions.js';
+import { type CrlWindow, developmentCertificate, type DevelopmentAuthority, developmentCrl } from '../development-certificate.js';
 import { seededKey, type SeededKey } from '../seeded-keys.js';
 import { developmentChipId, SNP_LEVELS } from './snp-machine.js';
 
@@ -30,6 +30,9 @@ export interface SnpPkiOptions {
 /** Default product line of development machines. */
 export const DEFAULT_PRODUCT: SnpProduct = 'Genoa';
 
+/** A name that never resolves (RFC 6761 section 6.4). */
+export const DEVELOPMENT_KDS = 'http://kds.development.invalid';
+
 /** AMD's arc (AMD 57230, table "VCEK Certificate Extensions"). */
 const ARC = '1.3.6.1.4.1.3704.1';
 const TAG_IA5_STRING = 0x16;
@@ -54,11 +57,12 @@ export function createDevelopmentSnpPki(
     endorsement === 'vcek'
       ? [...levels(product, `${product}-B1`), extension('4', hardwareId(product, chipId))]
       : [...levels(product, product), extension('5', ia5('development'))];
+  const listed = crlDistributionPoint(`${DEVELOPMENT_KDS}/${endorsement}/v1/${product}/crl`);
   return {
     product,
     endorsement,
     root: developmentSnpRoot(seed, product),
-    intermediate: developmentCertificate({ ...between, serial: 1, isCa: true }, ark),
+    intermediate: developmentCertificate({ ...between, serial: 1, isCa: true, extensions: [listed] }, ark),
     // All VCEK and VLEK certificates of AMD have the serial number 0.
     leaf: developmentCertificate(
       { commonName: `Development SEV-${endorsement.toUpperCase()}`, key: leafKey, serial: 0, isCa: false, extensions },
@@ -76,6 +80,11 @@ export function createDevelopmentSnpPki(
 export function developmentSnpRoot(seed: Uint8Array, product: SnpProduct): Uint8Array {
   const ark = authority(seed, product);
   return developmentCertificate({ ...ark, serial: 1, isCa: true }, ark);
+}
+
+/** The revocation list of that root, DER. It revokes nothing. */
+export function developmentSnpCrl(seed: Uint8Array, product: SnpProduct, window: CrlWindow): Uint8Array {
+  return developmentCrl(authority(seed, product), [], window);
 }
 
 function authority(seed: Uint8Array, product: SnpProduct): DevelopmentAuthority {

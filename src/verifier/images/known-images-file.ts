@@ -110,6 +110,12 @@ export class KnownImagesFile implements KnownImages {
       throw new PolicyError('BACKEND_ANSWER_INVALID', `the list of known images has mistakes: ${GCP_IN_DOUBT}`);
     return entry;
   }
+
+  listsGcpImage(): boolean {
+    const { images } = this.#file.read();
+    if (images === null) throw this.#file.problem;
+    return [...images.values()].some((entry) => typeof entry !== 'string' && entry.some(isGcpLaunch));
+  }
 }
 
 /** Nothing registered: every trust domain is refused until the operator lists its image. */

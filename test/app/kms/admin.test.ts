@@ -188,7 +188,7 @@ describe('an administrator is refused', () => {
   });
 
   it('the files and the clock of a log that is on no disk', async () => {
-    const kms = await Replica.start({ core: { ...core, audit: { directory: '' } } });
+    const kms = await Replica.start({ core: { ...core, audit: { insecure_no_disk: true } } });
     const noDisk = refusal('keeps no audit log on a disk');
     expect(await answerOf(kms, 'ReadAuditLog', { file: 'audit-000000000000001.jsonl' })).toMatchObject(noDisk);
     expect(await answerOf(kms, 'Acknowledge', now())).toMatchObject(noDisk);

@@ -158,7 +158,7 @@ it('records that go to the log of the process are there whatever its level', asy
   await once(taken, 'listening');
   const { port } = taken.address() as AddressInfo;
   const config = join(workspace.directory, 'config.json');
-  const core = { ...workspace.core, ...own, audit: { directory: '' } };
+  const core = { ...workspace.core, ...own, audit: { insecure_no_disk: true } };
   writeFileSync(config, JSON.stringify({ rpc: { address: '127.0.0.1', port }, core }));
   await makeFirstRoot(configOf(workspace, own));
   // It has opened its log when it finds the port taken, and ends.
@@ -175,7 +175,7 @@ it('a KMS without a disk for the log has the same records in the log of its proc
     warn: () => undefined,
     error: () => undefined,
   };
-  const app = createRootedKms(configOf(workspace, { ...own, audit: { directory: '' } }), { clock, log });
+  const app = createRootedKms(configOf(workspace, { ...own, audit: { insecure_no_disk: true } }), { clock, log });
   onTestFinished(() => app.stop(500));
   await app.start();
   const client = await attestedClient(portOf(app), machineOf(caller));

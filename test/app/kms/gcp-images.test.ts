@@ -28,6 +28,7 @@ import {
   testApp,
   type Workspace,
 } from '../../support/development-kms.js';
+import { DEVELOPMENT_GCP_PROJECT } from '../../../src/simulator/tpm/tpm-pki.js';
 import { bootstrapFirst } from '../../support/kms/first-root.js';
 import { openWindow } from '../../support/kms/admin-client.js';
 import { post, register, serving } from '../../support/kms/onboard-client.js';
@@ -53,7 +54,7 @@ const impostor = (vmConfig: object, who = app): EvidenceSource =>
   });
 
 async function startKms(workspace: Workspace, evidence: EvidenceSource, core = {}): Promise<KmsApp> {
-  const kms = createKmsApp(configOf(workspace, { image: { gcp_pcr0: [PCR0] }, ...core }), { clock, evidence });
+  const kms = createKmsApp(configOf(workspace, { gcp_projects: [DEVELOPMENT_GCP_PROJECT], image: { gcp_pcr0: [PCR0] }, ...core }), { clock, evidence });
   cleanups.push(() => kms.stop(500));
   await kms.start();
   return kms;
@@ -61,7 +62,7 @@ async function startKms(workspace: Workspace, evidence: EvidenceSource, core = {
 
 async function bootstrapped(workspace: Workspace, core = {}, evidence = kmsMachine()): Promise<number> {
   const kms = await startKms(workspace, evidence, core);
-  await register(portOf(kms), workspace, [app]);
+  await register(portOf(kms), workspace, [app], { platforms: ['gcp-tdx'] });
   expect(await bootstrapFirst(portOf(kms), workspace)).toMatchObject({ status: 200 });
   await post(portOf(kms), 'Finish', {});
   return serving(kms);

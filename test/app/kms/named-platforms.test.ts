@@ -42,7 +42,8 @@ describe.each([
   });
 
   it('projects admit only their own machines, and imply GCP', async () => {
-    const kms = await kmsForEveryPlatform({}, calls);
+    const open = ['8', '18446744073709551614', '18446744073709551615'];
+    const kms = await kmsForEveryPlatform({ gcp_projects: open }, calls);
     const machines = [inProject('18446744073709551615'), machineOn('tdx')] as const;
     const gcpProjects = [7, '18446744073709551615'];
     await kms.allow(machines, { gcpProjects });
@@ -50,7 +51,7 @@ describe.each([
     expect(await kms.outcomes(inProject('18446744073709551614'))).toEqual(
       refused('18446744073709551614 is not allowed'),
     );
-    expect(await kms.outcomes(inProject(null))).toEqual(refused('names no Google Cloud project'));
+    expect(await kms.outcomes(inProject(null))).toEqual(refused('names no project'));
     expect(await kms.outcomes(machines[1])).toEqual(refused('platform tdx is not allowed'));
 
     await kms.allow(machines, { gcpProjects, platforms: ['tdx', 'gcp-tdx'] });
@@ -60,10 +61,10 @@ describe.each([
 });
 
 describe('the gate of GCP', () => {
-  it('when it is closed, stops that platform alone', async () => {
-    const kms = await kmsForEveryPlatform({ gcp_tdx_key_release: false });
+  it('is closed by default, and stops that platform alone', async () => {
+    const kms = await kmsForEveryPlatform({ gcp_projects: undefined });
     await kms.allow([machineOn('gcp-tdx'), machineOn('tdx')]);
-    expect(await kms.outcomes(machineOn('gcp-tdx'))).toEqual(refused('gcp tdx key release is not enabled'));
+    expect(await kms.outcomes(machineOn('gcp-tdx'))).toEqual(refused('is not enabled: core.gcp_projects is empty'));
     expect(await kms.outcomes(machineOn('tdx'))).toEqual(released);
   });
 
@@ -73,7 +74,7 @@ describe('the gate of GCP', () => {
     expect(await kms.outcomes(inProject('7'))).toEqual(released);
     const log = readdirSync(kms.auditFolder).find((name) => name.endsWith('.jsonl'));
     expect(readFileSync(`${kms.auditFolder}/${log}`).includes('"gcpProject":"7"')).toBe(true);
-    expect(await kms.outcomes(inProject('8'))).toEqual(refused('not enabled for project 8'));
+    expect(await kms.outcomes(inProject('8'))).toEqual(refused('not enabled for project 8, which is not in core.gcp_projects'));
     expect(await kms.outcomes(inProject(null))).toEqual(refused('names no project'));
     expect(await kms.outcomes(machineOn('tdx'))).toEqual(released);
   });

@@ -262,7 +262,7 @@ it('a replica that keeps its keys in memory remembers in its audit directory, or
   b.policy = before;
   await serving(await b.start());
   await expect(b.key(APP)).rejects.toThrow('went back');
-  b.core['audit'] = { directory: '' };
+  b.core['audit'] = { insecure_no_disk: true };
   b.policy = a.policy;
   await serving(await b.start());
   await b.key(APP);

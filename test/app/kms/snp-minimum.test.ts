@@ -12,7 +12,6 @@ import { trySnpMinimum } from '../../../src/cli/kms/check/sev-snp.js';
 import { completedConfig } from '../../support/kms/completed-config.js';
 import { hex } from '../../../src/lib/encoding/hex.js';
 import { admit } from '../../../src/kms/admission/admit.js';
-import { NO_SNP_MINIMUM } from '../../../src/attestation/sev-snp/tcb-requirements.js';
 import { type Log, SILENT } from '../../../src/lib/log/log.js';
 import { createWebhookPolicy } from '../../../src/kms/policy/webhook/webhook-policy.js';
 import { developmentSnpRoot } from '../../../src/simulator/snp/snp-pki.js';
@@ -37,17 +36,16 @@ function fileOf(content: string | Uint8Array): string {
 
 const trustOf = (attestation: object) => completedConfig({ core: { attestation } }, 'test', {}).attestation;
 
-async function startKms(local: object[] | null) {
+async function startKms(local: object[]) {
   const workspace = createWorkspace();
-  const apps = { [hex(app.appId)]: { composeHashes: [hex(app.composeHash)], allowAnyDevice: true } };
+  const apps = { [hex(app.appId)]: { composeHashes: [hex(app.composeHash)], allowAnyDevice: true, platforms: ['sev-snp'] } };
   const publish = (sevSnpTcbRequirements?: object[]) =>
     writeFileSync(workspace.policyFile, JSON.stringify({ osImages: [hex(IMAGE)], apps, sevSnpTcbRequirements }));
   publish();
   const base = configOf(workspace, everyPlatform(workspace));
-  const { sevSnpTcbRequirements } = trustOf({ sev_snp_tcb_requirements_file: local && fileOf(JSON.stringify(local)) });
+  const { sevSnpTcbRequirements } = trustOf({ sev_snp_tcb_requirements_file: fileOf(JSON.stringify(local)) });
   const config = { ...base, attestation: { ...base.attestation, sevSnpTcbRequirements } };
-  const warnings: string[] = [];
-  const kms = createRootedKms(config, { clock, log: logTo(warnings) });
+  const kms = createRootedKms(config, { clock });
   onTestFinished(async () => void (await kms.stop(500)));
   await kms.start();
   const client = await attestedClient(portOf(kms), snp({ reportVersion: 5 }));
@@ -57,27 +55,40 @@ async function startKms(local: object[] | null) {
     const answer = (await client.call('GetKey', { name: 'n' })).json();
     return 'key' in answer ? 'key' : String(answer['error']);
   };
-  return { answerUnder, warnings, check: () => trySnpMinimum(config)[0] };
+  return { answerUnder, check: () => trySnpMinimum(config)[0] };
 }
 
-it('without a minimum a KMS releases and warns; a minimum in the policy file applies to an open connection', async () => {
-  const { answerUnder, warnings, check } = await startKms(null);
+it('a higher minimum in the policy file applies to an open connection', async () => {
+  const { answerUnder, check } = await startKms([MET]);
   expect(await answerUnder()).toBe('key');
-  expect(warnings.filter((text) => text === NO_SNP_MINIMUM)).toHaveLength(1);
-  expect(await check()).toMatchObject({ status: 'warning', says: NO_SNP_MINIMUM });
   expect(await answerUnder([MISSED])).toContain('microcode 84 < 85');
-  expect(await answerUnder([])).toContain('no minimum TCB is listed for CPUID 00a10f11');
-  expect(await check()).toMatchObject({ status: 'failed' });
-  expect(await answerUnder([OTHER_CPU, MET])).toBe('key');
+  expect(await answerUnder([])).toBe('key');
   expect(await check()).toMatchObject({ status: 'ok' });
 });
 
-it("the KMS's own file decides only for CPUs that the policy omits", async () => {
-  const { answerUnder, warnings } = await startKms([MISSED]);
-  expect(await answerUnder()).toContain('OutOfDate');
-  expect(await answerUnder([OTHER_CPU])).toContain('OutOfDate');
+it('the policy can add a CPU, and an empty list alone refuses every CPU', async () => {
+  const { answerUnder, check } = await startKms([]);
+  expect(await answerUnder()).toContain('no minimum TCB is listed for CPUID 00a10f11');
+  expect(await check()).toMatchObject({ status: 'failed' });
   expect(await answerUnder([OTHER_CPU, MET])).toBe('key');
-  expect(warnings).not.toContain(NO_SNP_MINIMUM);
+});
+
+it('the gate opens only with a minimum that no accepted status voids', () => {
+  const workspace = createWorkspace();
+  const open = (core: object) => () => configOf(workspace, { sev_snp_key_release: true, ...core });
+  expect(open({ attestation: {} })).toThrow('core.sev_snp_key_release: needs a minimum firmware');
+  for (const statuses of ['any', ['UpToDate', 'OutOfDate']]) {
+    const appraisal = { accepted_tcb_statuses: statuses };
+    expect(open({ appraisal })).toThrow('voids the minimum firmware');
+    expect(open({ appraisal, sev_snp_key_release: false })).not.toThrow();
+  }
+  expect(open({ appraisal: { accepted_tcb_statuses: ['UpToDate', 'SWHardeningNeeded'] } })).not.toThrow();
+});
+
+it("no policy lowers the KMS's own minimum", async () => {
+  const { answerUnder } = await startKms([MISSED]);
+  for (const published of [undefined, [OTHER_CPU], [OTHER_CPU, MET]])
+    expect(await answerUnder(published)).toContain('microcode 84 < 85');
   expect(() => trustOf({ sev_snp_tcb_requirements_file: fileOf('[{},]') })).toThrow(
     /requirements_file: .*trailing comma/,
   );
@@ -151,7 +162,7 @@ it("a development policy, which allows every machine, does not trust AMD's built
 
 it('the policy can only raise the minimum, and the revocation list is needed', async () => {
   const workspace = createWorkspace();
-  const apps = { [hex(app.appId)]: { composeHashes: [hex(app.composeHash)], allowAnyDevice: true } };
+  const apps = { [hex(app.appId)]: { composeHashes: [hex(app.composeHash)], allowAnyDevice: true, platforms: ['sev-snp'] } };
   const machine = await verified(snp({ reportVersion: 5 }));
   const outcome = async (local: object, published: object, revocationChecked: boolean) => {
     const policy = { osImages: [hex(IMAGE)], apps, sevSnpTcbRequirements: [published] };

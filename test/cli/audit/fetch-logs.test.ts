@@ -120,7 +120,7 @@ it('neither side takes a path from the other, and a KMS without the log gives nu
       roots,
     ),
   ).toBeNull();
-  kms.core = { audit: { directory: '' } };
+  kms.core = { audit: { insecure_no_disk: true } };
   await kms.start();
   expect(await saveLogs(kms.call, copy, roots)).toBeNull();
 });

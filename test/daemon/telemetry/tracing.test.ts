@@ -40,7 +40,7 @@ it('a release is one trace from client to policy service, and in the log, withou
   });
   const kms = await new Replica({
     workspace: observedWorkspace(),
-    core: { auth_api: { type: 'webhook', webhook: { url: policy.url } }, audit: { directory: '' } },
+    core: { auth_api: { type: 'webhook', webhook: { url: policy.url } }, audit: { insecure_no_disk: true } },
   }).spawn({ before: `export OTEL_EXPORTER_OTLP_ENDPOINT=${collector.url} OTEL_EXPORTER_OTLP_PROTOCOL=http/json` });
   const identity = await attestedIdentity(kms.port ?? 0, machineOf(LISTED));
   const dispatcher = new Agent({ connect: { ...identity, rejectUnauthorized: false } });

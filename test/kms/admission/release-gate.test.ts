@@ -1,20 +1,18 @@
 import { expect, expectTypeOf, it } from 'vitest';
 import { admit, type AdmissionRules } from '../../../src/kms/admission/admit.js';
-import { completedConfig } from '../../support/kms/completed-config.js';
 import type { Guards } from '../../../src/kms/epochs/release-policy.js';
 import type { KmsDependencies } from '../../../src/kms/handlers/kms.js';
 import {
   assertGateOpen,
   ownGateProblem,
-  ownProjectProblem,
   releaseGatesOf,
 } from '../../../src/kms/admission/release-gate.js';
 import type { SessionBindingOptions } from '../../../src/kms/admission/session-binding.js';
 import type { OnboardingOptions } from '../../../src/onboard/onboarding.js';
 import { plainBoot, withVtpm } from '../../support/attestation/with-vtpm.js';
-import { IMAGE, machineOf } from '../../support/development-kms.js';
+import { configOf, createWorkspace, IMAGE, machineOf } from '../../support/development-kms.js';
 import { DEFAULT_GATES } from '../../support/kms/gates.js';
-import { app, gcp, nitro, nitroTpm, outcomeOf, rulesOf, selfOn, tdx, verified } from '../../support/kms/callers.js';
+import { app, gcp, nitro, nitroTpm, outcomeOf, rulesOf, selfOn, snp, tdx, verified } from '../../support/kms/callers.js';
 import type { Epochs } from '../../../src/kms/rotation/epochs.js';
 
 const CLOSED = 'AppraisalError RELEASE_GATE_CLOSED';
@@ -34,19 +32,18 @@ it.each([
 });
 
 it.each([
-  ['gcp_tdx_key_release', 'dstack-gcp-tdx'],
   ['sev_snp_key_release', 'dstack-amd-sev-snp'],
   ['nitro_enclave_key_release', 'dstack-nitro-enclave'],
   ['aws_nitro_tpm_key_release', 'dstack-aws-nitro-tpm'],
 ] as const)('core.%s opens and closes the gate of %s', (key, variant) => {
   const pass = (isOpen: boolean) => () =>
-    assertGateOpen(variant, releaseGatesOf(completedConfig({ core: { [key]: isOpen } }, 'kms.toml')));
+    assertGateOpen(variant, releaseGatesOf(configOf(createWorkspace(), { [key]: isOpen })));
   expect(pass(true)).not.toThrow();
   expect(pass(false)).toThrow('key release is not enabled');
 });
 
 it('a gate without a setting does not compile, and neither does a setting without a gate', () => {
-  const config = completedConfig({}, 'kms.toml');
+  const config = configOf(createWorkspace());
   const { nitroEnclaveKeyRelease: _forgotten, ...withoutSetting } = config;
   // @ts-expect-error: the gate of enclaves has no setting
   const unwired = releaseGatesOf(withoutSetting);
@@ -74,13 +71,13 @@ it('a release compiles only with the guarded policy', () => {
 });
 
 it.each([
-  ['7', null, null],
+  ['7', [], expect.stringContaining('add "7" to core.gcp_projects')],
   ['7', ['7'], null],
-  ['7', ['8'], expect.stringContaining('project 7, which is not in core.gcp_projects')],
+  ['7', ['8'], expect.stringContaining('project 7 and excludes that project')],
   [null, ['8'], expect.stringContaining('names no project')],
-])('a KMS in project %s with the projects %j warns if it excludes its own', async (own, gcpProjects, problem) => {
+])('a KMS in project %s with the projects %j knows if it excludes its own', async (own, gcpProjects, problem) => {
   const { platform } = await withVtpm(machineOf(app), plainBoot(IMAGE), own).attest(new Uint8Array(64));
-  expect(ownProjectProblem(platform, { ...DEFAULT_GATES, gcpProjects })).toEqual(problem);
+  expect(ownGateProblem(platform, { ...DEFAULT_GATES, gcpProjects })).toEqual(problem);
 });
 
 it('core.gcp_projects admits machines on GCP from its projects only, and concerns no other platform', async () => {
@@ -98,14 +95,16 @@ it('core.gcp_projects admits machines on GCP from its projects only, and concern
   expect((await ask(elsewhere)).bootInfo).not.toHaveProperty('gcpProject');
   await expect(ask(inProject('8'))).rejects.toThrow('not enabled for project 8');
   await expect(ask(inProject(null))).rejects.toThrow('not enabled for a vTPM whose certificate names no project');
-  expect(ownProjectProblem(elsewhere.attestation.platform, rules)).toBeNull();
+  expect(ownGateProblem(elsewhere.attestation.platform, rules)).toBeNull();
 });
 
 it.each([
-  ['dstack-tdx', true, null],
-  ['dstack-nitro-enclave', true, null],
-  ['dstack-amd-sev-snp', true, expect.stringMatching(/no replica can join: set core.sev_snp_key_release = true/)],
-  ['dstack-amd-sev-snp', false, expect.stringContaining('neither gives root keys')],
-] as const)('a KMS on %s warns if it excludes that platform (self-authorization: %s)', (variant, enforces, problem) => {
-  expect(ownGateProblem(variant, { ...DEFAULT_GATES, enforceSelfAuthorization: enforces })).toEqual(problem);
+  ['TDX', {}, null, tdx()],
+  ['an enclave', {}, null, nitro()],
+  ['an enclave', { nitroEnclaveKeyRelease: false }, expect.stringContaining('nitro_enclave_key_release = true'), nitro()],
+  ['SEV-SNP', {}, expect.stringContaining('can join: set core.sev_snp_key_release = true'), snp()],
+  ['SEV-SNP', { sevSnpKeyRelease: true }, null, snp()],
+])('a KMS on %s with %o knows if it excludes that platform', async (_name, gates, problem, machine) => {
+  const { platform } = await machine.attest(new Uint8Array(64));
+  expect(ownGateProblem(platform, { ...DEFAULT_GATES, ...gates })).toEqual(problem);
 });

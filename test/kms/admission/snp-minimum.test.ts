@@ -1,6 +1,6 @@
 import { describe, expect, it } from 'vitest';
 import { cpuidText, levelsOf } from '../../../src/attestation/sev-snp/firmware.js';
-import { NO_SNP_MINIMUM, type SnpTcbRequirements } from '../../../src/attestation/sev-snp/tcb-requirements.js';
+import type { SnpTcbRequirements } from '../../../src/attestation/sev-snp/tcb-requirements.js';
 import { admit } from '../../../src/kms/admission/admit.js';
 import { createDevPolicy } from '../../../src/kms/policy/kms-policy.js';
 import { withLocalSnpMinimum } from '../../../src/kms/admission/snp-minimum.js';
@@ -45,33 +45,20 @@ describe("the KMS's own minimum", () => {
   const turin = { cpuid: '00b00f21', bootloader: 1, tee: 1, snp: 3, microcode: 70, fmc: 2 };
   const published = { ...milan, snp: 10, microcode: 210 };
 
-  function inForce(ofPolicy: SnpTcbRequirements, local: SnpTcbRequirements, isFloor: boolean) {
+  function inForce(ofPolicy: SnpTcbRequirements, local: SnpTcbRequirements) {
     const policy = { ...createDevPolicy(''), sevSnpTcbRequirements: async () => ofPolicy };
-    return withLocalSnpMinimum(policy, local, () => expect.unreachable(), isFloor).sevSnpTcbRequirements();
+    return withLocalSnpMinimum(policy, local).sevSnpTcbRequirements();
   }
 
   it("holds where the policy has none, and comes after the policy's entries", async () => {
-    expect(await inForce(null, [milan], false)).toEqual([milan]);
-    expect(await inForce([published], [turin, milan], false)).toEqual([published, turin, milan]);
-    expect(await inForce([published], null, true)).toEqual([published]);
+    expect(await inForce(null, [milan])).toEqual([milan]);
+    expect(await inForce([published], [turin, milan])).toEqual([{ ...milan, microcode: 210 }, turin, milan]);
+    expect(await inForce([published], null)).toEqual([published]);
   });
 
   it('as a floor raises each lower level of the same CPU', async () => {
-    expect((await inForce([published], [turin, milan], true))?.[0]).toStrictEqual({ ...milan, microcode: 210 });
-    expect((await inForce([{ ...turin, fmc: 1 }], [turin], true))?.[0]).toEqual(turin);
-    expect((await inForce([published], [turin], true))?.[0]).toEqual(published);
-  });
-
-  it('warns once when there is no minimum at all, and again after one was removed', async () => {
-    const answers = [null, null, [milan], null];
-    const warnings: unknown[] = [];
-    let at = 0;
-    const policy = { ...createDevPolicy(''), sevSnpTcbRequirements: async () => answers[at] ?? null };
-    const combined = withLocalSnpMinimum(policy, null, (message) => void warnings.push([at, message]), false);
-    for (; at < answers.length; at++) await combined.sevSnpTcbRequirements();
-    expect(warnings).toEqual([
-      [0, NO_SNP_MINIMUM],
-      [3, NO_SNP_MINIMUM],
-    ]);
+    expect((await inForce([published], [turin, milan]))?.[0]).toStrictEqual({ ...milan, microcode: 210 });
+    expect((await inForce([{ ...turin, fmc: 1 }], [turin]))?.[0]).toEqual(turin);
+    expect((await inForce([published], [turin]))?.[0]).toEqual(published);
   });
 });

@@ -1,3 +1,4 @@
+import { SHARED_ENCLAVE_DEVICE_ID } from '../../../src/attestation/evidence/legacy-device-id.js';
 import { describe, expect, it } from 'vitest';
 import { STRICT_POLICY } from '../../../src/attestation/appraisal/policy.js';
 import { completedConfig } from '../../support/kms/completed-config.js';
@@ -57,8 +58,7 @@ describe('KMS configuration', () => {
       sevSnpKeyRelease: false,
       nitroEnclaveKeyRelease: true,
       nitroTpmKeyRelease: false,
-      gcpTdxKeyRelease: true,
-      gcpProjects: null,
+      gcpProjects: [],
       metricsEnabled: true,
       audit: { directory: null, segmentBytes: 4_194_304, peers: [] },
       authApi: {
@@ -306,7 +306,10 @@ describe('KMS configuration', () => {
 it.each([
   [{ gcp_projects: ['my-project'] }, 'not its id or name'],
   [{ gcp_projects: [] }, 'must name a project'],
-  [{ gcp_projects: [7], gcp_tdx_key_release: false }, 'needs core.gcp_tdx_key_release = true'],
+  [{ gcp_tdx_key_release: false }, 'no longer exists, so remove it, and list in core.gcp_projects'],
+  [{ audit: { directory: '' } }, 'set core.audit.insecure_no_disk = true'],
+  [{ audit: { directory: '/log', insecure_no_disk: true } }, 'contradicts core.audit.directory'],
+  [{ appraisal: { measurements: { device_id: [SHARED_ENCLAVE_DEVICE_ID] } } }, 'which every Nitro Enclave has'],
 ])('refuses %j, under which no machine on GCP would get keys', (core, reason) => {
   expect(() => completedConfig({ core }, 'kms.toml')).toThrow(reason);
 });

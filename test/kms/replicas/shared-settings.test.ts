@@ -90,8 +90,7 @@ it('compares a future setting, but not with a release that lacks it', () => {
 
 it('knows that a release without the gate of GCP is open to every project', () => {
   const released = settingsDigest(new Map([...of({})].filter(([name]) => !name.startsWith('core.gcp_'))));
-  expect(differingSettings(of({}), released)).toEqual([]);
-  expect(differingSettings(of({ gcp_tdx_key_release: false }), released)).toEqual(['core.gcp_tdx_key_release']);
+  expect(differingSettings(of({}), released)).toEqual(['core.gcp_tdx_key_release']);
   expect(differingSettings(of({ gcp_projects: [7] }), released)).toEqual(['core.gcp_projects']);
 });
 

@@ -68,7 +68,6 @@ export const FILE = {
   follows: () => true,
   isMadeFrom: () => false,
   ...new PolicyDocument('{}').review(),
-  mistakes: [],
   digests: ['now'],
   earlierDigests: ['before'],
 };

@@ -1,9 +1,8 @@
-/** The gates, and the demand for AMD's revocation list, of a configuration that sets none of them. */
+/** The gates of a configuration that sets none of them. Evidence that tests make by hand has no revocation list of AMD's. */
 export const DEFAULT_GATES = {
   sevSnpKeyRelease: false,
   nitroEnclaveKeyRelease: true,
   nitroTpmKeyRelease: false,
-  gcpTdxKeyRelease: true,
-  gcpProjects: null,
+  gcpProjects: [],
   requireSnpRevocationList: false,
 } as const;

@@ -22,6 +22,7 @@ export async function register(
   port: number,
   { policyFile }: Workspace,
   apps: readonly TestApp[],
+  rules: object = {},
 ): Promise<Record<string, unknown>> {
   const { body } = await post(port, 'GetAttestationInfo', {});
   const policy = {
@@ -31,7 +32,7 @@ export async function register(
     apps: Object.fromEntries(
       apps.map(({ appId, composeHash }) => [
         `0x${appId.toString('hex').toUpperCase()}`,
-        { composeHashes: [composeHash.toString('hex')], allowAnyDevice: true },
+        { composeHashes: [composeHash.toString('hex')], allowAnyDevice: true, ...rules },
       ]),
     ),
   };

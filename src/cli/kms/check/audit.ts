@@ -1,26 +1,20 @@
-import { join } from 'node:path';
+import { auditDirectory } from '../../../kms/audit/directory.js';
 import { logDirectory, loggedEpochs } from '../../../kms/audit/epoch-logs.js';
 import { SegmentFiles } from '../../../kms/audit/segment-files.js';
 import type { KmsConfig } from '../../../kms/config/kms-config.js';
 import { auditProblem } from '../../../kms/readiness/checks.js';
 import { lockIfPossible } from '../../../kms/store/open-key-store.js';
-import { whyUnwritable } from '../../../lib/files/why-unwritable.js';
 import { askPolicy } from './policy.js';
 import { type Outcome, outcomeOf, type Trial, trial } from './trial.js';
 
-/**
- * Runs the readiness check of the audit log on what can be seen without writing.
- * @param config as `withActualAudit` gives it
- */
+/** Runs the readiness check of the audit log on what can be seen without writing. */
 export function tryAudit(config: KmsConfig): Promise<Trial> {
-  const { audit, keyringDir, certDir } = config;
-  const usual = join(keyringDir ?? certDir, 'audit');
-  const directory = audit.directory ?? usual;
-  return trial('audit log', directory, async () => {
-    if (directory !== '') return inspect(directory, config);
-    const cause = (await whyUnwritable(usual)) ?? 'core.audit.directory is ""';
-    return { status: 'warning', says: `has no folder, so records go to the log of the process: ${cause}` };
-  });
+  const directory = auditDirectory(config);
+  return trial('audit log', directory ?? '', async () =>
+    directory === null
+      ? { status: 'warning', says: 'has no folder, so records go to the log of the process: core.audit.insecure_no_disk' }
+      : inspect(directory, config),
+  );
 }
 
 async function inspect(base: string, config: KmsConfig): Promise<Outcome> {

@@ -9,7 +9,6 @@ import { weakChoicesLines } from '../../../daemon/config/weak-choices.js';
 import { CommandError } from '../../../lib/errors/command-error.js';
 import { ConfigError } from '../../../lib/errors/config-error.js';
 import type { CommandResult } from '../../command-result.js';
-import { withActualAudit } from '../../../kms/audit/directory.js';
 import { rehearseKms } from './rehearse-kms.js';
 import { table } from '../../table.js';
 import { tryAmdLists } from './amd-lists.js';
@@ -56,9 +55,8 @@ const BESIDES_READINESS = [
 export async function checkKms(given: string | null, environment: Environment): Promise<CommandResult> {
   const file = chosenKmsConfig(given);
   const { config, document } = read(file, environment);
-  const actual = await withActualAudit(config);
   const keys = await tryKeyDirectory(config, file);
-  const { weakChoices, ...rehearsal } = await rehearseKms(keys.status === 'failed' ? config : actual);
+  const { weakChoices, ...rehearsal } = await rehearseKms(config);
   const problems = [...kmsConfigErrors(config, document), ...rehearsal.problems];
   try {
     requireSecp256k1Binding();
@@ -92,7 +90,7 @@ export async function checkKms(given: string | null, environment: Environment): 
         tryCollateralCache(config),
         tryEvidence(config, own),
         trySelfAuthorization(config, own),
-        tryAudit(actual),
+        tryAudit(config),
         ...trySources(config),
         ...tryReplicas(config),
       ])

@@ -3,7 +3,7 @@ import { createCollateralSources } from '../../../app/collateral-sources.js';
 import { chooseKmsEvidence } from '../../../app/kms/evidence.js';
 import { appraise } from '../../../attestation/appraisal/appraise.js';
 import type { CollateralGetter } from '../../../attestation/collateral.js';
-import { type Attestation, teeVariantOf } from '../../../attestation/evidence/attestation.js';
+import { type Attestation } from '../../../attestation/evidence/attestation.js';
 import { createAttestationVerifier } from '../../../attestation/evidence/attestation-verifier.js';
 import type { VerifiedAttestation } from '../../../attestation/evidence/verified.js';
 import type { Sources } from '../../../attestation/sources.js';
@@ -68,7 +68,7 @@ export function tryEvidence(config: KmsConfig, own: OwnMachine): Promise<Trial> 
         : { says: 'makes evidence that verifies' };
     } catch (error) {
       const how = isCollateralMissing(error) ? ', which was not verified' : ' that this KMS refuses';
-      const isExcluded = ownGateProblem(teeVariantOf(platform), config) !== null;
+      const isExcluded = ownGateProblem(platform, config) !== null;
       const stillServes = !enforceSelfAuthorization && (isExcluded || (await sparesOthers(error, config)));
       return {
         ...fault(`makes evidence${how}: ${messageChain(error)}`, { stillServes }),

@@ -1,7 +1,7 @@
 import { teeVariantOf } from '../../../attestation/evidence/attestation.js';
 import { PLATFORM_NAMES } from '../../../attestation/tee-variant.js';
 import type { KmsConfig } from '../../../kms/config/kms-config.js';
-import { ownGateProblem, ownProjectProblem } from '../../../kms/admission/release-gate.js';
+import { ownGateProblem } from '../../../kms/admission/release-gate.js';
 import type { OwnMachine } from './evidence.js';
 import { hasStoredKeys } from './key-directory.js';
 import { fault, type Trial } from './trial.js';
@@ -11,12 +11,10 @@ export async function tryOwnPlatform(config: KmsConfig, own: OwnMachine): Promis
   const made = await own.made.catch(() => null);
   if (made === null) return [];
   const variant = teeVariantOf(made.platform);
-  const ofProject = ownProjectProblem(made.platform, config);
-  if (ofProject !== null)
-    return [{ subject: 'own platform', tried: PLATFORM_NAMES[variant], status: 'warning', says: ofProject }];
-  const problem = ownGateProblem(variant, config);
+  const problem = ownGateProblem(made.platform, config);
   if (problem === null) return [];
-  const mustJoin = config.join.length > 0 && !(await hasStoredKeys(config));
-  const stillServes = !config.enforceSelfAuthorization && !mustJoin;
+  // Self-authorization applies the gate of the platform, but not the list of projects, to the KMS itself.
+  const isPlatformOpen = variant === 'dstack-gcp-tdx' && config.gcpProjects.length > 0;
+  const stillServes = (isPlatformOpen || !config.enforceSelfAuthorization) && (await hasStoredKeys(config));
   return [{ subject: 'own platform', tried: PLATFORM_NAMES[variant], ...fault(problem, { stillServes }) }];
 }

@@ -1,4 +1,4 @@
-import { NO_SNP_MINIMUM, type SnpTcbRequirements } from '../../../attestation/sev-snp/tcb-requirements.js';
+import type { SnpTcbRequirements } from '../../../attestation/sev-snp/tcb-requirements.js';
 import type { KmsConfig } from '../../../kms/config/kms-config.js';
 import { PolicyError } from '../../../lib/errors/policy-error.js';
 import { createChainPolicy } from '../../../kms/policy/chain/chain-policy.js';
@@ -14,7 +14,6 @@ export function trySnpMinimum({ sevSnpKeyRelease, authApi, attestation }: KmsCon
     trial('SEV-SNP', 'minimum TCB', async () => {
       const ofPolicy = (await published(authApi)) ?? null;
       const lists = [ofPolicy, attestation.sevSnpTcbRequirements].filter((list) => list !== null);
-      if (lists.length === 0) return { status: 'warning', says: NO_SNP_MINIMUM };
       const cpus = [...new Set(lists.flat().map(({ cpuid }) => cpuid))];
       if (cpus.length === 0) return { status: 'failed', says: 'the list is empty, so every CPU is refused' };
       return { says: `set for CPUID ${cpus.join(', ')}; other CPUs are refused` };

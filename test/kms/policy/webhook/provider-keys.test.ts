@@ -41,7 +41,7 @@ it('a KMS shows the key in no log, audit record, status, check or answer', async
   const log = { debug: note, info: note, warn: note, error: note };
   const auth_api = { type: 'webhook', webhook: { url: server.url, calls: 'bootAuth' } };
   answerWith(() => [200, { ...ABOUT, isAllowed: true, reason: '' }]);
-  const core = { ...STANDALONE, auth_api, audit: { directory: '' } };
+  const core = { ...STANDALONE, auth_api, audit: { insecure_no_disk: true } };
   const kms = await Replica.start({ core, overrides: { clock, log } });
   const client = await attestedClient(kms.port, machineOf(testApp('refused')));
   for (const message of FAILURES) {

@@ -33,7 +33,7 @@ const readerOfLog: Row = async (site, _names, fault) => {
 
 const readerOfRecords: Row = async (site, _names, fault) => {
   const logReader = new LogReader(site);
-  const kms = await Kms.start(site, { core: { audit: { directory: '' } }, logReader });
+  const kms = await Kms.start(site, { core: { audit: { insecure_no_disk: true } }, logReader });
   await logReader.become(fault);
   if (isOutage(fault)) await releasesNothingUntil(kms, () => logReader.become('well'));
   else await kms.servesEveryKey(FAULT_SECONDS);
@@ -54,7 +54,7 @@ const logFile: Row = async (site, _names, fault) => {
 
 const fileOfRecords: Row = async (site, _names, fault) => {
   const disk = new Disk(site, 'log');
-  const kms = await Kms.start(site, { core: { audit: { directory: '' } }, disk, logFile: 'log' });
+  const kms = await Kms.start(site, { core: { audit: { insecure_no_disk: true } }, disk, logFile: 'log' });
   await disk.become(fault);
   if (isOutage(fault)) await releasesNothingUntil(kms, () => disk.become('well'));
   else await kms.servesEveryKey(FAULT_SECONDS);
