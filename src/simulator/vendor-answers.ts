@@ -38,7 +38,9 @@ export function vendorAnswers(seed: Uint8Array, { now, publishedAt }: VendorOpti
     ...intelAnswers(seed, now),
     ...Array.from(published, ([url, body]) => answer(url, {}, body)),
     ...Array.from(ofChip, ([target, body]) => answer(DEVELOPMENT_KDS + target, {}, body)),
-    ...SNP_PRODUCTS.map((product) => answer(`${DEVELOPMENT_KDS}/vcek/v1/${product}/crl`, {}, developmentSnpCrl(seed, product, crlWindow))),
+    ...SNP_PRODUCTS.map((product) =>
+      answer(`${DEVELOPMENT_KDS}/vcek/v1/${product}/crl`, {}, developmentSnpCrl(seed, product, crlWindow)),
+    ),
   ];
 }
 

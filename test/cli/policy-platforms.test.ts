@@ -112,7 +112,7 @@ it('lists the image of an enclave for one application only, in whatever order it
 
   const version = '12'.repeat(32);
   for (const options of [first, second]) await allow(undefined, { ...options, composeHash: version });
-  await expect(allow(undefined, { ...first, appId: undefined, osImage: [version] })).rejects.toThrow(shared);
+  await expect(allow(undefined, { policy: first.policy, json: false, osImage: [version] })).rejects.toThrow(shared);
 });
 
 it('goes on editing a policy in which two entries share an image already', async () => {

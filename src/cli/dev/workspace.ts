@@ -96,7 +96,8 @@ export function createWorkspace(
   writeRoots(workspace);
   writeCollateral(workspace, now);
   updateSettings(root, join(root, 'images.json'), knownImages(workspace));
-  if (machine.platform === 'sev-snp') updateFile(root, join(root, SNP_MINIMUM), JSON.stringify(developmentSnpMinimum(), null, 2));
+  if (machine.platform === 'sev-snp')
+    updateFile(root, join(root, SNP_MINIMUM), JSON.stringify(developmentSnpMinimum(), null, 2));
   writeSystemConfig(workspace, [`https://localhost:${ports.kms}`]);
   if (machine.isFleet !== true) updateSettings(root, paths.kmsConfig, kmsConfig(workspace));
   updateSettings(root, paths.agentConfig, agentConfig(workspace), 0o600);

@@ -49,6 +49,6 @@ function describe(one: Refusal): readonly string[] {
 const NO_ADVICE =
   '  No change of the policy is suggested from what this machine claims. docs/reference/refusals.md says what to do for each reason.';
 const APP_ADVICE =
-  '  Compute both hashes from your app-compose.json and OS image. Only if they are the same, register:';
+  '  Any stranger can be listed here. Compute both hashes from your app-compose.json and OS image, and register yours:';
 const KMS_ADVICE =
   '  Compute the measurement from image and compose file (docs/reference/kms-by-hand.md). If it is the same, register yours:';

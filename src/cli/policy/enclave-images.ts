@@ -18,6 +18,7 @@ function entriesOfEnclaveImages({ general, apps }: PolicyParts): ReadonlyMap<str
   const images = new Set([...(general?.osImages ?? []), ...entries.flatMap(({ osImages }) => osImages)]);
   const appIds = new Map<string, string[]>();
   for (const { id, composeHashes } of entries)
-    for (const hash of new Set(composeHashes)) if (images.has(hash)) appIds.set(hash, [...(appIds.get(hash) ?? []), id]);
+    for (const hash of new Set(composeHashes))
+      if (images.has(hash)) appIds.set(hash, [...(appIds.get(hash) ?? []), id]);
   return appIds;
 }

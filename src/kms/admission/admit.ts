@@ -124,7 +124,8 @@ async function check(
   const keyEpochs = grant(info, authorization);
   const config = vmConfig === '' ? verified.attestation.stack.config : vmConfig;
   const image = { hash: info.osImageHash, vmConfig: config, composeHash: info.composeHash };
-  const unchecked = rules.images === null ? [] : await verifyImage(verified, image, rules.images, subjectOf(request.operation));
+  const unchecked =
+    rules.images === null ? [] : await verifyImage(verified, image, rules.images, subjectOf(request.operation));
   if (unchecked.length > 0) rules.acceptedUnchecked?.(info, unchecked);
   // The audit log gets the status that was found, not the one that stands in for it without an SEV-SNP minimum.
   const bootInfo = { ...info, tcbStatus: verified.tcbStatus };

@@ -37,8 +37,7 @@ type WithoutGate<Config> = Exclude<Extract<keyof Config, `${string}KeyRelease`>,
 export function releaseGatesOf<Config extends ReleaseGates>(
   config: Config & Record<WithoutGate<Config>, never>,
 ): ReleaseGates {
-  const { sevSnpKeyRelease, nitroEnclaveKeyRelease, nitroTpmKeyRelease, gcpProjects }: ReleaseGates =
-    config;
+  const { sevSnpKeyRelease, nitroEnclaveKeyRelease, nitroTpmKeyRelease, gcpProjects }: ReleaseGates = config;
   return { sevSnpKeyRelease, nitroEnclaveKeyRelease, nitroTpmKeyRelease, gcpProjects };
 }
 

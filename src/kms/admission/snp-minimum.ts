@@ -1,9 +1,6 @@
 import type { VerifiedAttestation } from '../../attestation/evidence/verified.js';
 import { judgeFirmware } from '../../attestation/sev-snp/firmware.js';
-import {
-  type SnpTcbRequirement,
-  type SnpTcbRequirements,
-} from '../../attestation/sev-snp/tcb-requirements.js';
+import { type SnpTcbRequirement, type SnpTcbRequirements } from '../../attestation/sev-snp/tcb-requirements.js';
 import { type AppAuthorizer, forwardingTo } from './app-authorizer.js';
 
 /**

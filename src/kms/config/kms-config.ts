@@ -290,7 +290,10 @@ function configOf(value: unknown, folded: FoldedListeners, source: string, envir
     audit: auditOf(raw.audit, joinTokenFile === '' ? raw.join : []),
     backup: raw.backup ?? null,
     authApi: authApiOf(authApi),
-    attestation: { ...trustOf(withCacheBesideKeys(raw)), insecureSkipAmdRevocation: raw.attestation.insecure_skip_amd_revocation },
+    attestation: {
+      ...trustOf(withCacheBesideKeys(raw)),
+      insecureSkipAmdRevocation: raw.attestation.insecure_skip_amd_revocation,
+    },
     appraisal: appraisalPolicyOf(raw.appraisal),
     evidence: kmsEvidenceOf(raw.evidence, environment['DSTACK_AGENT_ADDRESS'] ?? ''),
     evidenceQueue: quoteLimitsOf(evidenceQueue),

@@ -32,7 +32,7 @@ export interface RefusedMachine {
 export interface Refusal extends RefusedMachine {
   /** Every check that failed; what the caller was told comes first. */
   readonly reasons: readonly Reason[];
-  /** What would allow it in the policy; empty when its evidence does not show what it runs. */
+  /** Where the policy lacks it, without its values; empty when its evidence does not show what it runs. */
   readonly changes: readonly PolicyChange[];
 }
 
@@ -103,7 +103,18 @@ async function everything(
   const all = [first, ...known, ...image];
   const isSound = all.every((error) => !(error instanceof AppraisalError) || STILL_SOUND.has(error.code));
   const isComplete = info.composeHash.length === HASH_DIGITS && info.osImageHash.length === HASH_DIGITS;
-  return { reasons: distinct(all.map(reasonOf)), changes: isSound && isComplete ? advice.changes : [] };
+  const changes = isSound && isComplete ? advice.changes.map((change) => withoutClaims(change, info)) : [];
+  return { reasons: distinct(all.map(reasonOf)), changes };
+}
+
+/** Any stranger can have a genuine machine refused, so pasting its values would give that stranger the keys. */
+function withoutClaims({ place, text }: PolicyChange, { appId, composeHash, osImageHash }: BootInfo): PolicyChange {
+  const names = new Map([
+    [appId, '<id of your application>'],
+    [osImageHash, '<hash of your image>'],
+    [composeHash, '<compose hash that you computed>'],
+  ]);
+  return { place, text: text.replace(/[0-9a-f]{40,}/g, (value) => names.get(value) ?? '<id of your device>') };
 }
 
 /** Images that the policy does not allow are not looked at: that could mean downloading them. */
@@ -115,7 +126,9 @@ async function imageFailure(
 ): Promise<readonly Error[]> {
   if (!allowsImage || images === null) return [];
   const config = vmConfig === '' ? verified.attestation.stack.config : vmConfig;
-  return failure(() => verifyImage(verified, { hash: osImageHash, vmConfig: config, composeHash }, images, subjectOf(operation)));
+  return failure(() =>
+    verifyImage(verified, { hash: osImageHash, vmConfig: config, composeHash }, images, subjectOf(operation)),
+  );
 }
 
 async function failure(check: () => unknown): Promise<readonly Error[]> {

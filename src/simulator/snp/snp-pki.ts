@@ -2,7 +2,12 @@ import { hardwareId, type SnpProduct } from '../../attestation/sev-snp/product.j
 import type { Endorsement } from '../../attestation/sev-snp/certificates.js';
 import { integer, tlv } from '../../lib/encoding/der-write.js';
 import { crlDistributionPoint, type ExtensionToWrite } from '../../lib/x509/standard-extensions.js';
-import { type CrlWindow, developmentCertificate, type DevelopmentAuthority, developmentCrl } from '../development-certificate.js';
+import {
+  type CrlWindow,
+  developmentCertificate,
+  type DevelopmentAuthority,
+  developmentCrl,
+} from '../development-certificate.js';
 import { seededKey, type SeededKey } from '../seeded-keys.js';
 import { developmentChipId, SNP_LEVELS } from './snp-machine.js';
 

@@ -128,7 +128,7 @@ it('no record, no key: the rest goes on, and so do releases once the log can be 
 });
 
 it.for(['with', 'without'])(
-  'a read-only key directory %s an audit folder costs nobody a key: the records go to the log',
+  'a read-only key directory %s an audit folder gives applications nothing, until the log has another folder',
   async (folder, { task, skip }) => {
     task.meta.exercises = 'a key directory that is read-only';
     const missing = spawnSync('unshare', ['--mount', 'mount', '--make-rprivate', '/']).status !== 0;
@@ -140,14 +140,20 @@ it.for(['with', 'without'])(
     expect(existsSync(join(keys, 'audit'))).toBe(true);
     if (folder === 'without') rmSync(join(keys, 'audit'), { recursive: true });
     const readOnly = 'mount --bind "$0" "$0" && mount -o remount,bind,ro "$0" && exec "$@"';
-    const kms = await new Replica({ workspace, core: own }).spawn({
-      program: ['unshare', '--mount', 'bash', '-c', readOnly, keys, ...DSTACK],
+    const answerWith = async (core: object): Promise<object> => {
+      const kms = await new Replica({ workspace, core: { ...own, ...core } }).spawn({
+        program: ['unshare', '--mount', 'bash', '-c', readOnly, keys, ...DSTACK],
+      });
+      const client = await attestedClient(kms.port ?? 0, machineOf(caller));
+      const answer = (await client.call('GetAppKey').finally(() => client.close())).json();
+      await kms.kill('SIGKILL');
+      return answer;
+    };
+    expect(await answerWith({})).toEqual({
+      code: 'NOT_READY',
+      error: expect.stringContaining('audit log cannot be written'),
     });
-    const client = await attestedClient(kms.port ?? 0, machineOf(caller));
-    onTestFinished(() => client.close());
-    expect((await client.call('GetAppKey')).json()).toMatchObject({ k256_key: expect.any(String) });
-    const records = kms.log.filter(({ msg }) => msg === 'audit').map(({ record }) => String(record));
-    expect(records).toContainEqual(expect.stringContaining('"release":"GetAppKey"'));
+    expect(await answerWith({ audit: { directory: join(workspace.directory, 'log') } })).toHaveProperty('k256_key');
   },
 );
 

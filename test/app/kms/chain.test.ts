@@ -1,3 +1,4 @@
+import { createHash } from 'node:crypto';
 import { rmSync, writeFileSync } from 'node:fs';
 import { join } from 'node:path';
 import { setTimeout as delay } from 'node:timers/promises';
@@ -14,6 +15,7 @@ import { callFinish, callOnboard } from '../../../src/cli/kms/onboard-client.js'
 import { sentJson } from '../../../src/cli/shared/admin/prpc-messages.js';
 import { computeKmsMeasurement } from '../../../src/cli/fleet/machines/simulated-measurement.js';
 import { SILENT } from '../../../src/lib/log/log.js';
+import { developmentPpid } from '../../../src/simulator/tdx/tdx-pki.js';
 import { runScript } from '../../support/chain/cast.js';
 import { startTestChain } from '../../support/chain/test-chain.js';
 import {
@@ -21,13 +23,16 @@ import {
   clock,
   configOf,
   createWorkspace,
+  IMAGE,
   machineOf,
+  SEED,
   type TestApp,
   testApp,
 } from '../../support/development-kms.js';
 import { portOf } from '../../support/recorded-kms.js';
 import { Replica } from '../../support/kms/replica.js';
 
+const DEVICE = createHash('sha256').update(developmentPpid(SEED)).digest('hex');
 const SOON = { timeout: 20_000 };
 
 it.each(['old', 'epochs'] as const)(
@@ -50,7 +55,9 @@ it.each(['old', 'epochs'] as const)(
 
     const advised = async (): Promise<string> => {
       await vi.waitFor(() => expect(advice).toHaveLength(1), SOON);
-      return String(advice.pop()).replace(/.*dstack chain /, '');
+      return String(advice.pop())
+        .replace(/.*dstack chain /, '')
+        .replace('<id of your device>', DEVICE);
     };
     /** Sends what the command prints, and waits the one second within which it must apply. */
     const send = async (line: string): Promise<string> => {
@@ -82,7 +89,11 @@ it.each(['old', 'epochs'] as const)(
       error: expect.stringContaining('App not registered'),
     });
     const created = new RegExp(`"${APP_DEPLOYED}","0x0{24}(\\w{40})"`);
-    const appId = String(created.exec(await send(await advised()))?.[1]);
+    const line = (await advised())
+      .replace('<id of your application>', app.appId.toString('hex'))
+      .replace('<compose hash that you computed>', app.composeHash.toString('hex'))
+      .replace('<hash of your image>', IMAGE.toString('hex'));
+    const appId = String(created.exec(await send(line))?.[1]);
     const deployed = { ...app, appId: Buffer.from(appId, 'hex') };
     expect(await call(deployed)).toHaveProperty('disk_crypt_key', expect.stringMatching(/^\w{64}$/));
     await send(`revoke --app-id ${appId} --compose-hash ${app.composeHash.toString('hex')}`);

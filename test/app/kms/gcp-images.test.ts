@@ -54,7 +54,10 @@ const impostor = (vmConfig: object, who = app): EvidenceSource =>
   });
 
 async function startKms(workspace: Workspace, evidence: EvidenceSource, core = {}): Promise<KmsApp> {
-  const kms = createKmsApp(configOf(workspace, { gcp_projects: [DEVELOPMENT_GCP_PROJECT], image: { gcp_pcr0: [PCR0] }, ...core }), { clock, evidence });
+  const kms = createKmsApp(
+    configOf(workspace, { gcp_projects: [DEVELOPMENT_GCP_PROJECT], image: { gcp_pcr0: [PCR0] }, ...core }),
+    { clock, evidence },
+  );
   cleanups.push(() => kms.stop(500));
   await kms.start();
   return kms;

@@ -74,7 +74,9 @@ describe('the gate of GCP', () => {
     expect(await kms.outcomes(inProject('7'))).toEqual(released);
     const log = readdirSync(kms.auditFolder).find((name) => name.endsWith('.jsonl'));
     expect(readFileSync(`${kms.auditFolder}/${log}`).includes('"gcpProject":"7"')).toBe(true);
-    expect(await kms.outcomes(inProject('8'))).toEqual(refused('not enabled for project 8, which is not in core.gcp_projects'));
+    expect(await kms.outcomes(inProject('8'))).toEqual(
+      refused('not enabled for project 8, which is not in core.gcp_projects'),
+    );
     expect(await kms.outcomes(inProject(null))).toEqual(refused('names no project'));
     expect(await kms.outcomes(machineOn('tdx'))).toEqual(released);
   });

@@ -4,7 +4,7 @@ import { afterEach, describe, expect, it } from 'vitest';
 import type { KmsApp } from '../../../src/app/kms/kms.js';
 import { SILENT } from '../../../src/lib/log/log.js';
 import type { EvidenceSource } from '../../../src/attestation/evidence/evidence-source.js';
-import { GCP_CONFIG, everyPlatform, machineNamed, PLATFORMS } from '../../support/any-platform.js';
+import { everyPlatform, machineNamed, PLATFORMS } from '../../support/any-platform.js';
 import { dstack } from '../../support/bin/run-dstack.js';
 import {
   attestedClient,
@@ -18,6 +18,9 @@ import {
 } from '../../support/development-kms.js';
 import { portOf } from '../../support/recorded-kms.js';
 import { TlsClient } from '../../support/tls-client.js';
+import { bootInfo } from '../../../src/attestation/evidence/boot-info.js';
+import { platformOf } from '../../../src/attestation/tee-variant.js';
+import { verified } from '../../support/kms/callers.js';
 import { createRootedKms } from '../../support/kms/first-root.js';
 
 const EMPTY_POLICY = `{
@@ -62,10 +65,18 @@ async function call(port: number, machine: EvidenceSource, method: string): Prom
   return answer;
 }
 
-/** Does by hand what a line of `toRegister` says: `<place>: <text>`. */
-function pasteLine(line: string): void {
+/** Does by hand what a line of `toRegister` says, `<place>: <text>`, with the values of the owner's own machine. */
+async function pasteLine(line: string, own: EvidenceSource): Promise<void> {
   const [, place = '', text = ''] = /^(\S+): (.*)$/.exec(line) ?? [];
-  paste(place, text);
+  const { appId, composeHash, osImageHash, deviceId, teeVariant } = bootInfo(await verified(own), { view: 'runtime' });
+  expect(text).not.toMatch(/[0-9a-f]{40}/);
+  const filled = text
+    .replace('<id of your application>', appId)
+    .replaceAll('<compose hash that you computed>', composeHash)
+    .replace('<hash of your image>', osImageHash)
+    .replace('<id of your device>', deviceId)
+    .replace('"allowAnyDevice"', `"platforms":["${platformOf(teeVariant)}"],$&`);
+  paste(place, filled);
 }
 
 function paste(place: string, text: string): void {
@@ -78,7 +89,7 @@ function paste(place: string, text: string): void {
 
 describe('an application that is not registered', () => {
   it.each(PLATFORMS)(
-    'has its keys as soon as the entry that `dstack kms refused` prints is pasted: %s',
+    'has its keys as soon as the entry that `dstack kms refused` describes is filled in: %s',
     async (platform) => {
       const port = await start(EMPTY_POLICY);
       const app = testApp(`new on ${platform}`);
@@ -100,24 +111,24 @@ describe('an application that is not registered', () => {
       expect(printed).toContain('app not registered (NOT_REGISTERED)');
       const entries = [...printed.matchAll(/^ +in (\S+):\n +(.*)$/gm)];
       expect(entries).toHaveLength(1);
-      for (const [, place = '', text = ''] of entries) paste(place, text);
+      for (const [, place = '', text = ''] of entries) await pasteLine(`${place}: ${text}`, machine);
       expect(await call(port, machine, 'GetAppKey')).toHaveProperty('k256_key');
     },
   );
 
   it('has them again after an upgrade of application and image, with one line for each', async () => {
     const { appId, composeHash } = testApp('upgraded');
-    const entry = { composeHashes: ['00'.repeat(32)], devices: ['00'.repeat(32)] };
+    const entry = { composeHashes: ['00'.repeat(32)], devices: ['00'.repeat(32)], platforms: ['gcp-tdx'] };
     const port = await start(JSON.stringify({ osImages: ['00'.repeat(32)], apps: { [appId.toString('hex')]: entry } }));
     const machine = machineNamed('gcp-tdx', { appId, composeHash });
     await call(port, machine, 'GetAppKey');
     const place = `apps.${appId.toString('hex')}`;
     expect(lines[0]?.toRegister).toEqual([
-      `${place}: "osImages": ["${GCP_CONFIG.os_image_hash}"]`,
-      `${place}.composeHashes: "${composeHash.toString('hex')}"`,
-      expect.stringMatching(`^${place}\\.devices: "[0-9a-f]{64}"$`),
+      `${place}: "osImages": ["<hash of your image>"]`,
+      `${place}.composeHashes: "<compose hash that you computed>"`,
+      `${place}.devices: "<id of your device>"`,
     ]);
-    for (const line of lines[0]?.toRegister ?? []) pasteLine(line);
+    for (const line of lines[0]?.toRegister ?? []) await pasteLine(line, machine);
     expect(await call(port, machine, 'GetAppKey')).toHaveProperty('k256_key');
   });
 });
@@ -164,7 +175,7 @@ it('metrics count releases by method and platform, and refusals by reason and pl
   const port = await start(EMPTY_POLICY);
   const machine = machineNamed('sev-snp', testApp('counted'));
   await call(port, machine, 'GetAppKey');
-  pasteLine(lines[0]?.toRegister[0] ?? '');
+  await pasteLine(lines[0]?.toRegister[0] ?? '', machine);
   await call(port, machine, 'GetAppKey');
   const client = new TlsClient(port);
   await client.call('GetAppKey', {});

@@ -38,7 +38,9 @@ const trustOf = (attestation: object) => completedConfig({ core: { attestation }
 
 async function startKms(local: object[]) {
   const workspace = createWorkspace();
-  const apps = { [hex(app.appId)]: { composeHashes: [hex(app.composeHash)], allowAnyDevice: true, platforms: ['sev-snp'] } };
+  const apps = {
+    [hex(app.appId)]: { composeHashes: [hex(app.composeHash)], allowAnyDevice: true, platforms: ['sev-snp'] },
+  };
   const publish = (sevSnpTcbRequirements?: object[]) =>
     writeFileSync(workspace.policyFile, JSON.stringify({ osImages: [hex(IMAGE)], apps, sevSnpTcbRequirements }));
   publish();
@@ -162,7 +164,9 @@ it("a development policy, which allows every machine, does not trust AMD's built
 
 it('the policy can only raise the minimum, and the revocation list is needed', async () => {
   const workspace = createWorkspace();
-  const apps = { [hex(app.appId)]: { composeHashes: [hex(app.composeHash)], allowAnyDevice: true, platforms: ['sev-snp'] } };
+  const apps = {
+    [hex(app.appId)]: { composeHashes: [hex(app.composeHash)], allowAnyDevice: true, platforms: ['sev-snp'] },
+  };
   const machine = await verified(snp({ reportVersion: 5 }));
   const outcome = async (local: object, published: object, revocationChecked: boolean) => {
     const policy = { osImages: [hex(IMAGE)], apps, sevSnpTcbRequirements: [published] };

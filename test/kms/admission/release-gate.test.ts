@@ -2,17 +2,24 @@ import { expect, expectTypeOf, it } from 'vitest';
 import { admit, type AdmissionRules } from '../../../src/kms/admission/admit.js';
 import type { Guards } from '../../../src/kms/epochs/release-policy.js';
 import type { KmsDependencies } from '../../../src/kms/handlers/kms.js';
-import {
-  assertGateOpen,
-  ownGateProblem,
-  releaseGatesOf,
-} from '../../../src/kms/admission/release-gate.js';
+import { assertGateOpen, ownGateProblem, releaseGatesOf } from '../../../src/kms/admission/release-gate.js';
 import type { SessionBindingOptions } from '../../../src/kms/admission/session-binding.js';
 import type { OnboardingOptions } from '../../../src/onboard/onboarding.js';
 import { plainBoot, withVtpm } from '../../support/attestation/with-vtpm.js';
 import { configOf, createWorkspace, IMAGE, machineOf } from '../../support/development-kms.js';
 import { DEFAULT_GATES } from '../../support/kms/gates.js';
-import { app, gcp, nitro, nitroTpm, outcomeOf, rulesOf, selfOn, snp, tdx, verified } from '../../support/kms/callers.js';
+import {
+  app,
+  gcp,
+  nitro,
+  nitroTpm,
+  outcomeOf,
+  rulesOf,
+  selfOn,
+  snp,
+  tdx,
+  verified,
+} from '../../support/kms/callers.js';
 import type { Epochs } from '../../../src/kms/rotation/epochs.js';
 
 const CLOSED = 'AppraisalError RELEASE_GATE_CLOSED';
@@ -101,7 +108,12 @@ it('core.gcp_projects admits machines on GCP from its projects only, and concern
 it.each([
   ['TDX', {}, null, tdx()],
   ['an enclave', {}, null, nitro()],
-  ['an enclave', { nitroEnclaveKeyRelease: false }, expect.stringContaining('nitro_enclave_key_release = true'), nitro()],
+  [
+    'an enclave',
+    { nitroEnclaveKeyRelease: false },
+    expect.stringContaining('nitro_enclave_key_release = true'),
+    nitro(),
+  ],
   ['SEV-SNP', {}, expect.stringContaining('can join: set core.sev_snp_key_release = true'), snp()],
   ['SEV-SNP', { sevSnpKeyRelease: true }, null, snp()],
 ])('a KMS on %s with %o knows if it excludes that platform', async (_name, gates, problem, machine) => {

@@ -89,21 +89,25 @@ describe('plain TDX and SEV-SNP: launch measurements registered for the image', 
       registersOf(tdx),
       { measurement: '00'.repeat(48) },
     ]);
-    await expect(verifyImage(tdx, image, rules)).resolves.toEqual([]);
-    await expect(verifyImage(snp, image, rules)).resolves.toEqual([]);
+    await expect(verifyImage(tdx, image, rules, 'app')).resolves.toEqual([]);
+    await expect(verifyImage(snp, image, rules, 'app')).resolves.toEqual([]);
   });
 
   it.each(['mrtd', 'rtmr0', 'rtmr1', 'rtmr2'] as const)('every register counts: %s', async (register) => {
     const others = knowing([{ ...registersOf(tdx), [register]: '00'.repeat(48) }]);
-    await expect(verifyImage(tdx, image, others)).rejects.toEqual(refusal('IMAGE_HASH_MISMATCH'));
+    await expect(verifyImage(tdx, image, others, 'app')).rejects.toEqual(refusal('IMAGE_HASH_MISMATCH'));
   });
 
   it('refuses another launch digest, and an image that is listed for the other platform only', async () => {
-    await expect(verifyImage(snp, image, knowing([{ measurement: '00'.repeat(48) }]))).rejects.toEqual(
+    await expect(verifyImage(snp, image, knowing([{ measurement: '00'.repeat(48) }]), 'app')).rejects.toEqual(
       refusal('IMAGE_HASH_MISMATCH'),
     );
-    await expect(verifyImage(snp, image, knowing([registersOf(tdx)]))).rejects.toEqual(refusal('IMAGE_NOT_VERIFIABLE'));
-    await expect(verifyImage(tdx, image, knowing([digestOf(snp)]))).rejects.toEqual(refusal('IMAGE_NOT_VERIFIABLE'));
+    await expect(verifyImage(snp, image, knowing([registersOf(tdx)]), 'app')).rejects.toEqual(
+      refusal('IMAGE_NOT_VERIFIABLE'),
+    );
+    await expect(verifyImage(tdx, image, knowing([digestOf(snp)]), 'app')).rejects.toEqual(
+      refusal('IMAGE_NOT_VERIFIABLE'),
+    );
   });
 
   it.each([
@@ -111,14 +115,14 @@ describe('plain TDX and SEV-SNP: launch measurements registered for the image', 
     ['gcp-tdx', gcp],
     ['sev-snp', snp],
   ])('refuses %s that names no image', async (_, attested) => {
-    const judged = verifyImage(attested, { hash: '', vmConfig: '' }, knowing([]));
+    const judged = verifyImage(attested, { hash: '', vmConfig: '' }, knowing([]), 'app');
     await expect(judged).rejects.toEqual(refusal('IMAGE_NOT_VERIFIABLE'));
   });
 });
 
 describe('GCP: firmware and kernel image in the vTPM', () => {
   const judge = (image: { hash: string; vmConfig: string }, firmware?: string[]) =>
-    verifyImage(gcp, image, knowing([], firmware));
+    verifyImage(gcp, image, knowing([], firmware), 'app');
 
   it('accepts the kernel image that the document of the image names', async () => {
     await expect(judge(gcpImage())).resolves.toEqual([]);
@@ -205,7 +209,9 @@ describe('GCP: firmware and kernel image in the vTPM', () => {
 
     it('is no name for a machine without a vTPM', async () => {
       for (const other of [tdx, snp])
-        await expect(verifyImage(other, bare(UKI), knowing([]))).rejects.toEqual(refusal('IMAGE_NOT_VERIFIABLE'));
+        await expect(verifyImage(other, bare(UKI), knowing([]), 'app')).rejects.toEqual(
+          refusal('IMAGE_NOT_VERIFIABLE'),
+        );
     });
   });
 
@@ -217,7 +223,7 @@ describe('GCP: firmware and kernel image in the vTPM', () => {
       platform: { ...gcp.platform, tpm: { ...tpm, eventLog: tpm.eventLog.filter(({ pcrIndex }) => pcrIndex !== 2) } },
     };
     for (const image of [gcpImage(), { hash: UKI, vmConfig: '' }])
-      await expect(verifyImage(without, image, knowing([]))).rejects.toEqual(refusal('IMAGE_NOT_VERIFIABLE'));
+      await expect(verifyImage(without, image, knowing([]), 'app')).rejects.toEqual(refusal('IMAGE_NOT_VERIFIABLE'));
   });
 
   it('a configuration that cannot be read is no verdict about the image', async () => {
@@ -228,5 +234,5 @@ describe('GCP: firmware and kernel image in the vTPM', () => {
 });
 
 it('a Nitro Enclave has been judged by then', async () => {
-  await expect(verifyImage(nitro, { hash: '', vmConfig: '' }, knowing([]))).resolves.toEqual([]);
+  await expect(verifyImage(nitro, { hash: '', vmConfig: '' }, knowing([]), 'app')).resolves.toEqual([]);
 });

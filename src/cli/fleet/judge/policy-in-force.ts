@@ -41,8 +41,7 @@ export function* inForceFindings(file: PolicyFile, replicas: readonly Serving[])
     if (difference !== null) yield differenceFinding(file, difference);
   }
   const { path, problems } = file;
-  for (const text of problems)
-    yield finding('POLICY_MISTAKE', path, `${path}: ${text}`);
+  for (const text of problems) yield finding('POLICY_MISTAKE', path, `${path}: ${text}`);
 }
 
 /** A proxy may repeat that revision for any content, so that the replica serves until it is replaced. */

@@ -11,7 +11,6 @@ import { hasMark, type Machine, readMachines, readVm, saveVm, setMark, vmFile } 
 import { discardToken, recordsOf } from '../../shared/fleet-folder/records.js';
 import { newestServed, trustedRoots } from '../../shared/fleet-folder/roots.js';
 import { judge } from '../judge/judge.js';
-import { HOW_TO_CLOSE } from '../judge/platforms.js';
 import { diskSize } from './machine-files.js';
 import { describeMachine, measurementsOf, outdatedMachines, unpinnedProviderWarning } from './machines.js';
 import { demandNewEnoughImage, settingsTooNewFor05 } from '../older/release-0.5.js';
@@ -124,8 +123,6 @@ function peersOf(fleet: FleetFile, entry: ReplicaEntry, { outdated }: Batch): st
 /** The warnings to give before the operator deploys this machine. */
 function* warningsAbout(fleet: FleetFile, { name, shape }: ReplicaEntry, machine: Machine): Iterable<string> {
   yield* unpinnedProviderWarning(fleet, machine);
-  if (fleet.config.gcpTdxKeyRelease && fleet.config.gcpProjects === null)
-    yield `${name} will give keys to machines on GCP, so Google, and perhaps its customers, can get the keys of applications. Before you deploy it, ${HOW_TO_CLOSE}.`;
   if (shape.key_provider === 'sev-snp' && shape.cpu_type !== VMM_CPU_TYPE)
     yield `upstream's VMM gives every guest the CPU model ${VMM_CPU_TYPE}, but the measurement of ${name} was computed for ${shape.cpu_type}. If your host runs that VMM, ${name} may get no keys: remove machine.cpu_type, and follow "A machine that never had keys" in docs/reference/fleet-file.md.`;
 }

@@ -30,7 +30,9 @@ export function tryAmdLists({ sevSnpKeyRelease, attestation }: KmsConfig): reado
   if (!sevSnpKeyRelease) return [];
   const { collateralFile, amdKdsUrl } = attestation;
   const tried = collateralFile ?? `GET ${addressOf(amdKdsUrl).replace(/\/+$/, '')}/<product>/crl`;
-  return [trial('collateral', tried, async () => judge(await lookUpAll(attestation), !attestation.insecureSkipAmdRevocation))];
+  return [
+    trial('collateral', tried, async () => judge(await lookUpAll(attestation), !attestation.insecureSkipAmdRevocation)),
+  ];
 }
 
 function judge(lookups: readonly Lookup[], isRequired: boolean): Outcome {

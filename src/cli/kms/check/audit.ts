@@ -12,7 +12,10 @@ export function tryAudit(config: KmsConfig): Promise<Trial> {
   const directory = auditDirectory(config);
   return trial('audit log', directory ?? '', async () =>
     directory === null
-      ? { status: 'warning', says: 'has no folder, so records go to the log of the process: core.audit.insecure_no_disk' }
+      ? {
+          status: 'warning',
+          says: 'has no folder, so records go to the log of the process: core.audit.insecure_no_disk',
+        }
       : inspect(directory, config),
   );
 }

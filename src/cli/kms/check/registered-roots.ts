@@ -6,6 +6,9 @@ import { rollbacksIn } from '../../../kms/epochs/rollbacks.js';
 import { currentRootEpoch, Keyring, rootEpochHash } from '../../../kms/keys/keyring.js';
 import { loadEarlierRoots, loadRoot, loadRootKeys } from '../../../kms/keys/load-root-keys.js';
 import { assertPinned } from '../../../kms/keys/pinned-key-store.js';
+import { createChainPolicy } from '../../../kms/policy/chain/chain-policy.js';
+import type { PublishedRoot } from '../../../kms/policy/chain/kms-contract.js';
+import { hex } from '../../../lib/encoding/hex.js';
 import { registeredConflict, registryProblem } from '../../../kms/reports/epoch-report.js';
 import type { RootEpoch } from '../../../kms/keys/root-keys.js';
 import { rootsSetAside } from '../../../kms/store/add-root.js';
@@ -47,6 +50,7 @@ export async function compareWithRegistry(config: KmsConfig): Promise<readonly O
   if (registry instanceof PolicyWentBack) return [...findings, { status: 'failed', says: registry.message }];
   // The trial of the policy says why.
   if (registry === null) return roots.length === 1 ? findings : [...findings, NOT_COMPARED];
+  if (registry.roots === undefined) findings.push(...(await compareWithKmsInfo(config, roots)));
 
   const named =
     served.rootEpoch > 0 && registry.roots === undefined
@@ -84,6 +88,25 @@ export async function compareWithRegistry(config: KmsConfig): Promise<readonly O
     });
   }
   return findings;
+}
+
+/** A KMS goes by the root epochs of a contract. Before the first of them, only `kmsInfo` says which root is the right one. */
+async function compareWithKmsInfo({ authApi }: KmsConfig, roots: readonly RootEpoch[]): Promise<readonly Outcome[]> {
+  if (authApi.type !== 'chain') return [];
+  const chain = createChainPolicy(authApi);
+  const published = await chain
+    .publishedRoot()
+    .catch(() => undefined)
+    .finally(() => chain.close());
+  if (published === undefined) return [NOT_COMPARED];
+  if (published === null || roots.some((root) => isPublished(root, published))) return [];
+  const says = `kmsInfo of the contract names another root, ${published.k256 || published.ca}, so applications would get other keys here: join a KMS that has that root, or restore it, in an empty key directory`;
+  return [{ status: 'failed', says }];
+}
+
+/** `kmsInfo` may lack either key. */
+function isPublished({ k256, rootCaKey }: RootEpoch, published: PublishedRoot): boolean {
+  return ['', hex(k256.publicKey)].includes(published.k256) && ['', hex(rootCaKey.spki)].includes(published.ca);
 }
 
 async function readRegistry(policy: AppAuthorizer) {

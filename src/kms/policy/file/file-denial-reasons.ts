@@ -100,10 +100,7 @@ function hasTicket({ launchTicketHash }: BootInfo, { launchTickets }: AppRules):
 }
 
 function allowsDevice({ deviceId, legacyDeviceId }: BootInfo, list: DeviceRules): boolean {
-  return (
-    list.allowAnyDevice === true ||
-    list.devices.some((id) => id === deviceId || id === legacyDeviceId)
-  );
+  return list.allowAnyDevice === true || list.devices.some((id) => id === deviceId || id === legacyDeviceId);
 }
 
 function denied(reason: string, change: PolicyChange | undefined): DenialReason {

@@ -193,10 +193,7 @@ export const POLICY_FORMAT: Format<PolicyParts> = {
 
 type Conflicts = NonNullable<Parameters<Format<PolicyParts>['understand']>[1]>;
 
-function understand(
-  json: unknown,
-  conflicts: Conflicts,
-): ReturnType<Format<PolicyParts>['understand']> {
+function understand(json: unknown, conflicts: Conflicts): ReturnType<Format<PolicyParts>['understand']> {
   if (!isJsonObject(json)) return { parts: NOTHING, problems: ['must be an object'] };
   const { kms: kmsJson = {}, apps: appsJson = {}, revision, basedOn, lineage, ...generalJson } = json;
   const misnumbered = revisionProblems({ revision, basedOn, lineage }, conflicts);
