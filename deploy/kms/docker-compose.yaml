@@ -6,7 +6,6 @@
 x-configuration: &configuration |
   [core]
   cert_dir = "/var/lib/kms/keys"
-  # Otherwise Google's vTPM could vouch for any application. To serve applications on GCP, see docs/guides/gcp.md.
   # Older records are deleted, so save them before that. The disk must hold the others (docs/performance.md).
   audit.retention_days = 400
   # Applications get no certificate for these names. List the KMSs that `join` does not name, also those that you plan.

@@ -45,7 +45,7 @@ async function listOf(boot: Boot, workstation = new Workstation()): Promise<obje
 async function kmsOf(composeFile: string, evidence: EvidenceSource): Promise<Replica> {
   const { configs, services } = parseYaml(composeFile);
   const { core } = parseToml(configs['kms.toml'].content) as { core: Record<string, never> };
-  const { gcp_projects, gcp_tdx_key_release, expected_root, handover, backup, image = {} } = core;
+  const { gcp_projects, expected_root, handover, backup, image = {} } = core;
   const replica = new Replica({ overrides: { clock, evidence } });
   const { known_measurements: path } = image as { known_measurements?: string };
   const mounted = services.kms.configs.find(({ target }: { target: string }) => target === path);
@@ -53,7 +53,6 @@ async function kmsOf(composeFile: string, evidence: EvidenceSource): Promise<Rep
   list.write('images.json', path === undefined ? '{}' : configs[mounted.source].content);
   const settings = {
     gcp_projects,
-    gcp_tdx_key_release,
     expected_root,
     handover,
     backup,
@@ -70,7 +69,7 @@ async function kmsOf(composeFile: string, evidence: EvidenceSource): Promise<Rep
   replica.policy = JSON.stringify({
     osImages: [body['os_image_hash'], imageHashOf('257'), imageHashOf('258')],
     kms: { mrAggregated: [body['mr_aggregated']], allowAnyDevice: true },
-    apps: { [hex(app.appId)]: { composeHashes: [hex(app.composeHash)], allowAnyDevice: true } },
+    apps: { [hex(app.appId)]: { composeHashes: [hex(app.composeHash)], allowAnyDevice: true, platforms: ['gcp-tdx'] } },
   });
   return replica;
 }
@@ -256,7 +255,7 @@ it('a contract that names the platform stops a copy on a TDX host', async () => 
   const owner = await chainGovernance(kms.workspace.policyFile, app);
   await owner.register(await kms.newest());
   const image = { known_measurements: kms.path('images.json'), gcp_pcr0: [hex(developmentGcpPcr0())] };
-  kms.core = { auth_api: owner.authApi, image };
+  kms.core = { auth_api: owner.authApi, image, gcp_projects: [DEVELOPMENT_GCP_PROJECT] };
   await kms.start();
   const { key } = await kms.key(app);
   expect(await keyOf(kms)).toBe(key);
