@@ -1,4 +1,6 @@
 import { spawn, spawnSync } from 'node:child_process';
+import { developmentSnpMinimum } from '../../src/simulator/snp/snp-machine.js';
+import { DEVELOPMENT_GCP_PROJECT } from '../../src/simulator/tpm/tpm-pki.js';
 import { once } from 'node:events';
 import { writeFileSync } from 'node:fs';
 import { join } from 'node:path';
@@ -51,6 +53,8 @@ function start([name = '', ...args]: readonly string[]): DstackProcess & { outpu
 }
 
 function kmsToml({ directory, kmsPort, paths }: Workspace): string {
+  const minimum = join(directory, 'minimum.json');
+  writeFileSync(minimum, JSON.stringify(developmentSnpMinimum()));
   return `
 [listeners.default]
 address = "127.0.0.1"
@@ -58,6 +62,7 @@ port = ${kmsPort}
 
 [core]
 cert_dir = "${paths.keys}"
+gcp_projects = ["${DEVELOPMENT_GCP_PROJECT}"]
 sev_snp_key_release = true
 aws_nitro_tpm_key_release = true
 nitro_enclave_key_release = false
@@ -69,6 +74,7 @@ evidence = { source = "development", seed_file = "${directory}/seed" }
 [core.attestation]
 insecure_allow_external_trust_anchors = true
 collateral_file = "${paths.collateral}"
+sev_snp_tcb_requirements_file = "${minimum}"
 
 [core.attestation.root_ca]
 ${stringify(paths.rootCa)}`;

@@ -1,4 +1,5 @@
 import { writeFileSync } from 'node:fs';
+import { DEVELOPMENT_GCP_PROJECT } from '../../src/simulator/tpm/tpm-pki.js';
 import { createServer, type Server } from 'node:http';
 import type { AddressInfo } from 'node:net';
 import { afterAll, beforeAll, describe, expect, it } from 'vitest';
@@ -45,6 +46,8 @@ function machine(name: MachineName): EvidenceSource {
   }).evidence;
 }
 
+const OPEN_GATES = { gcp_projects: [DEVELOPMENT_GCP_PROJECT], sev_snp_key_release: true, aws_nitro_tpm_key_release: true };
+
 /** Calls GetAttestationInfo and then Bootstrap, and returns both answers; `between` runs between the calls. */
 async function onboard(
   workspace: Workspace,
@@ -52,7 +55,7 @@ async function onboard(
   evidence: EvidenceSource,
   between: (info: Json) => void,
 ): Promise<{ info: Json; made: Json }> {
-  const kms = createKmsApp(configOf(workspace, core), { clock, evidence });
+  const kms = createKmsApp(configOf(workspace, { ...OPEN_GATES, ...core }), { clock, evidence });
   await kms.start();
   const post = async (method: string, message: Json): Promise<Json> => {
     const answer = await fetch(`http://127.0.0.1:${portOf(kms)}/prpc/Onboard.${method}?json`, {

@@ -33,7 +33,7 @@ let requests: Readonly<Record<string, object>>;
 
 beforeAll(async () => {
   const workspace = createWorkspace();
-  const entry = { composeHashes: [app.composeHash.toString('hex')], launchTickets: [HASH] };
+  const entry = { composeHashes: [app.composeHash.toString('hex')], allowAnyDevice: true, launchTickets: [HASH] };
   const apps = { [app.appId.toString('hex')]: entry };
   writeFileSync(workspace.policyFile, JSON.stringify({ osImages: [IMAGE.toString('hex')], apps }));
   kms = createRootedKms(configOf(workspace, everyPlatform(workspace)), { clock });

@@ -30,7 +30,7 @@ const sysConfig = {
 };
 
 async function startAgent(files: AgentDirectory): Promise<void> {
-  const attestation = createWorkspace().core['attestation'] as object;
+  const { sev_snp_tcb_requirements_file: _ofKms, ...attestation } = createWorkspace().core['attestation'] as Record<string, unknown>;
   const simulator = { machine: 'sev-snp', mock_attestation_seed: hex(SEED) };
   const change = { default: { core: { ...attestation, simulator } } };
   expect((await checkAgent(files.configFile(change)))[1].problems).toEqual([]);
@@ -87,7 +87,7 @@ it('a KMS under the key provider sev-snp bootstraps, is joined, and releases a k
     const kmsUrls = [`https://localhost:${await serving(kms)}`];
     const files = createAgentDirectory({ kmsUrls, compose, sysConfig, withKeys: false });
     const hash = hex(sha256(readFileSync(join(files.path, 'app-compose.json'))));
-    const apps = { [hash.slice(0, 40)]: { composeHashes: [hash], allowAnyDevice: true } };
+    const apps = { [hash.slice(0, 40)]: { composeHashes: [hash], allowAnyDevice: true, platforms: ['sev-snp'] } };
     p.write('policy.json', JSON.stringify({ ...policy, apps }));
     kms.reload();
     await startAgent(files);

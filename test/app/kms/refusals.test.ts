@@ -146,7 +146,7 @@ describe('the operator is told', () => {
   });
 
   it('nothing to paste for a KMS: its measurement has to be computed', async () => {
-    const port = await start(JSON.stringify({ osImages: [IMAGE.toString('hex')] }));
+    const port = await start(JSON.stringify({ osImages: [IMAGE.toString('hex')], kms: { allowAnyDevice: true } }));
     expect(await call(port, machineOf(testApp('replica')), 'GetKmsKey')).toMatchObject({
       error: 'Boot denied: aggregated MR not allowed',
     });

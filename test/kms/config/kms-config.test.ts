@@ -230,7 +230,7 @@ describe('KMS configuration', () => {
     invalid({ core: { attestation: { collateral_cache_dir: '' } } }, 'collateral_cache_dir');
   });
 
-  it('knows SEV-SNP by roots, key service and a gate of its own, GCP by its firmware', () => {
+  it('knows SEV-SNP by roots and key service, GCP by its firmware', () => {
     const rootCa = { sev_snp_milan: '/m.pem', sev_snp_genoa: '/g.pem', sev_snp_turin: '/t.pem' };
     const attestation = {
       insecure_allow_external_trust_anchors: true,
@@ -238,10 +238,9 @@ describe('KMS configuration', () => {
       urls: { amd_kds: ' http://kds:8080/vcek/v1 ' },
     };
     const config = completedConfig(
-      { core: { sev_snp_key_release: true, image: { gcp_pcr0: [`0x${'AB'.repeat(32)}`] }, attestation } },
+      { core: { image: { gcp_pcr0: [`0x${'AB'.repeat(32)}`] }, attestation } },
       'x',
     );
-    expect(config.sevSnpKeyRelease).toBe(true);
     expect(config.image.gcpFirmware).toEqual(['ab'.repeat(32)]);
     expect(config.attestation).toMatchObject({
       amdKdsUrl: 'http://kds:8080/vcek/v1',
@@ -305,11 +304,10 @@ describe('KMS configuration', () => {
 
 it.each([
   [{ gcp_projects: ['my-project'] }, 'not its id or name'],
-  [{ gcp_projects: [] }, 'must name a project'],
   [{ gcp_tdx_key_release: false }, 'no longer exists, so remove it, and list in core.gcp_projects'],
   [{ audit: { directory: '' } }, 'set core.audit.insecure_no_disk = true'],
   [{ audit: { directory: '/log', insecure_no_disk: true } }, 'contradicts core.audit.directory'],
   [{ appraisal: { measurements: { device_id: [SHARED_ENCLAVE_DEVICE_ID] } } }, 'which every Nitro Enclave has'],
-])('refuses %j, under which no machine on GCP would get keys', (core, reason) => {
+])('refuses %j', (core, reason) => {
   expect(() => completedConfig({ core }, 'kms.toml')).toThrow(reason);
 });

@@ -17,6 +17,7 @@ import { OwnVerdict } from '../../../src/kms/self/own-verdict.js';
 import { createSelfAuthorization, type SelfAuthorization } from '../../../src/kms/self/self-authorization.js';
 import { createDevPolicy } from '../../../src/kms/policy/kms-policy.js';
 import { developmentGcpPcr0 } from '../../../src/simulator/gcp/gcp-firmware.js';
+import { DEVELOPMENT_GCP_PROJECT } from '../../../src/simulator/tpm/tpm-pki.js';
 import { developmentGcpImage } from '../../../src/simulator/gcp/gcp-image.js';
 import { createDevelopmentGcpTdx } from '../../../src/simulator/gcp/gcp-tdx-platform.js';
 import { developmentRoots } from '../../../src/simulator/roots.js';
@@ -132,6 +133,7 @@ export function rulesOf(operator: Operator): { readonly rules: ReleaseRules; rea
     appraisal: { ...STRICT_POLICY, ...operator.appraisal },
     images: operator.imagesUnverified === true ? null : images,
     ...DEFAULT_GATES,
+    gcpProjects: [DEVELOPMENT_GCP_PROJECT],
     sevSnpKeyRelease: operator.sevSnpKeyRelease === true,
   };
   return { rules, asked };

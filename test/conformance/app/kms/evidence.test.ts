@@ -30,7 +30,7 @@ async function kmsAt(now: number, attestation: object): Promise<KmsServices> {
   const config = configOf(workspace, {
     auth_api: { type: 'dev', dev: { insecure_allow_vendor_roots: true } },
     image: { verify: true, cache_dir: workspace.directory },
-    sev_snp_key_release: true,
+    sev_snp_key_release: 'sev_snp_tcb_requirements_file' in attestation,
     aws_nitro_tpm_key_release: true,
     attestation: { collateral_file: join(workspace.directory, 'collateral.json'), ...attestation },
   });
@@ -68,6 +68,8 @@ it('admits a real SEV-SNP launch, signed anew as version 5, but not with DebugSw
   const minimum = Buffer.from('[{"cpuid":"00a00f11","bootloader":4,"tee":0,"snp":23,"microcode":213}]');
   const kms = await kmsAt(1_790_000_000, {
     ...trusting({ sev_snp_milan: root }),
+    // The chain of the capture names no revocation list.
+    insecure_skip_amd_revocation: true,
     sev_snp_tcb_requirements_file: join(temporaryFolder({ minimum }), 'minimum'),
   });
   const guest = (file: string): Promise<Admission> => admitted(kms, decodeAttestation(capture(`field/snp/${file}`)));

@@ -10,12 +10,13 @@ import { refusedWith } from '../../../support/refused-with.js';
 
 const { appId, composeHash, deviceId, osImageHash, mrAggregated } = MACHINE;
 const [OTHER, OTHER_APP, VERSION] = ['0f'.repeat(32), '0f'.repeat(20), '77'.repeat(32)];
-const ENTRY = { composeHashes: [composeHash] };
+const ENTRY = { composeHashes: [composeHash], allowAnyDevice: true };
+const onDevices = (rules: object): object => ({ allowAnyDevice: !('devices' in rules), ...rules });
 const problem = new PolicyError('BACKEND_ANSWER_INVALID', 'unusable');
 
 function policyOf(entry: object = {}, general: object = {}, parts: Partial<PolicyParts> = {}, number = 0): FilePolicy {
-  const usual = { gatewayAppId: 'gw', osImages: [osImageHash], kms: { mrAggregated: [mrAggregated] } };
-  const json = { ...usual, apps: { [appId]: { ...ENTRY, ...entry } }, ...general };
+  const usual = { gatewayAppId: 'gw', osImages: [osImageHash], kms: { mrAggregated: [mrAggregated], allowAnyDevice: true } };
+  const json = { ...usual, apps: { [appId]: { ...ENTRY, ...onDevices(entry) } }, ...general };
   const read = { ...POLICY_FORMAT.understand(json).parts, ...parts };
   const revision = number === 0 ? {} : { revision: { number, hash: '' } };
   return new FilePolicy({ read: () => read, problem, sha256: VERSION, ...revision });
@@ -67,6 +68,8 @@ it.each<[string, entry: object, Partial<BootInfo>, reasons: (string | RegExp)[],
   ['is an enclave', {}, { teeVariant: 'dstack-nitro-enclave', tcbStatus: '' }, []],
   ['has a listed advisory', {}, { advisoryIds: ['A'] }, [], { allowedAdvisoryIds: ['A'] }],
   ['has a further advisory', {}, { advisoryIds: ['A', 'B'] }, ['advisory ID'], { allowedAdvisoryIds: ['A'] }],
+  ['is on GCP, and names no platform', {}, { ...ON_GCP, composeHash: OTHER }, ['one without platforms admits only']],
+  ['is on GCP, and is not listed', {}, { ...ON_GCP, appId: OTHER_APP }, ['app not registered']],
   ['is on a listed platform', { platforms: ['gcp-tdx'] }, ON_GCP, []],
   ['is on another platform', { platforms: ['gcp-tdx'] }, { composeHash: OTHER }, ['platform tdx is not allowed']],
   ['is in a listed project', { gcpProjects: ['7'] }, ON_GCP, []],
@@ -76,12 +79,12 @@ it.each<[string, entry: object, Partial<BootInfo>, reasons: (string | RegExp)[],
   ['comes without its project', { gcpProjects: ['7'] }, { teeVariant: 'dstack-gcp-tdx' }, ['cannot check gcpProjects']],
   [
     "names an enclave's image on GCP",
-    { osImages: [composeHash] },
+    { osImages: [composeHash], platforms: ['gcp-tdx'] },
     { ...ON_GCP, osImageHash: composeHash },
     ['Enclave'],
   ],
   ["names an enclave's image elsewhere", { osImages: [composeHash] }, { osImageHash: composeHash }, []],
-  ['is on GCP beside a malformed entry', {}, ON_GCP, [], { apps: { [OTHER_APP]: null, [appId]: ENTRY } }],
+  ['is on GCP beside a malformed entry', {}, ON_GCP, [], { apps: { [OTHER_APP]: null, [appId]: { ...ENTRY, gcpProjects: ['7'] } } }],
   ['has new drivers', DRIVER, gpusOf('550.90.07', '560.1'), []],
   ['has one old driver', DRIVER, gpusOf('560.1', '550.90'), [/driver 550.90, but at least 550.90.07 is needed$/]],
   ['has a driver of no known form', DRIVER, gpusOf('999\nforged'), ['driver of an unknown version']],
@@ -101,7 +104,7 @@ it.each<[string, rules: object, Partial<BootInfo>, reasons: string[]]>([
   ['is on another device', { devices: [OTHER] }, {}, ['on this device']],
   ['is on another platform', { platforms: ['gcp-tdx'] }, { mrAggregated: OTHER }, ['platform tdx']],
 ])('a KMS that %s', async (_, rules, machine, expected) => {
-  const policy = policyOf({ osImages: [OTHER] }, { kms: { mrAggregated: [mrAggregated], ...rules } });
+  const policy = policyOf({ osImages: [OTHER] }, { kms: { mrAggregated: [mrAggregated], ...onDevices(rules) } });
   expect(await reasons(policy, machine, 'kms')).toEqual(expected.map((text) => expect.stringContaining(text)));
 });
 

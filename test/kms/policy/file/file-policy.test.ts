@@ -112,7 +112,7 @@ describe('the policy file', () => {
       write({
         ...policy,
         kms: { mrAggregated: [tdx.mrAggregated], devices: [device] },
-        apps: { [tdx.appId]: { ...app, devices: [device] } },
+        apps: { [tdx.appId]: { ...app, devices: [device], platforms: ['sev-snp'] } },
       });
       await files.authorizeKms(snp);
       await files.authorizeApp(snp);
@@ -212,7 +212,7 @@ describe('a mistake in the policy file', () => {
   });
 
   it('in a list that others depend on allows nothing, and takes nothing from the others', async () => {
-    write({ ...policy, osImages: ['image', tdx.osImageHash], kms: { mrAggregated: [7, tdx.mrAggregated] } });
+    write({ ...policy, osImages: ['image', tdx.osImageHash], kms: { mrAggregated: [7, tdx.mrAggregated], allowAnyDevice: true } });
     await files.authorizeApp(tdx);
     await files.authorizeKms(tdx);
     expect(String(logged.findLast(({ level }) => level === 'warn')?.fields['error'])).toMatch(

@@ -21,7 +21,7 @@ const snp: BootInfo = { ...tdx, teeVariant: 'dstack-amd-sev-snp' };
 
 /** What a policy file that lists the machine has against it. */
 function objectionsTo(info: BootInfo, rules: object): readonly object[] {
-  const app = { composeHashes: [info.composeHash], ...rules };
+  const app = { composeHashes: [info.composeHash], allowAnyDevice: true, ...rules };
   const { parts, problems } = POLICY_FORMAT.understand({
     osImages: [info.osImageHash],
     apps: { [info.appId]: app },
