@@ -1,6 +1,5 @@
 import { spawn, spawnSync } from 'node:child_process';
 import { developmentSnpMinimum } from '../../src/simulator/snp/snp-machine.js';
-import { DEVELOPMENT_GCP_PROJECT } from '../../src/simulator/tpm/tpm-pki.js';
 import { once } from 'node:events';
 import { writeFileSync } from 'node:fs';
 import { join } from 'node:path';
@@ -62,7 +61,6 @@ port = ${kmsPort}
 
 [core]
 cert_dir = "${paths.keys}"
-gcp_projects = ["${DEVELOPMENT_GCP_PROJECT}"]
 sev_snp_key_release = true
 aws_nitro_tpm_key_release = true
 nitro_enclave_key_release = false
@@ -153,7 +151,7 @@ async function startKms(site: Site): Promise<string> {
   const hash = hex(sha256(compose));
   writeFileSync(
     site.paths.policy,
-    JSON.stringify({ ...policy, apps: { [hash.slice(0, 40)]: { composeHashes: [hash], allowAnyDevice: true } } }),
+    JSON.stringify({ ...policy, apps: { [hash.slice(0, 40)]: { composeHashes: [hash], allowAnyDevice: true, platforms: ['tdx', 'sev-snp', 'nitro-tpm'] } } }),
   );
   await vi.waitFor(() => getMeta(site, 'localhost'), 60_000);
   return compose;

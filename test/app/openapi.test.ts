@@ -128,15 +128,12 @@ describe('what the services answer is what openapi/ says', () => {
     };
     const client = testApp('app');
     const registered = { composeHashes: [client.composeHash.toString('hex')], allowAnyDevice: true };
-    writeFileSync(
-      workspace.policyFile,
-      JSON.stringify({
-        gatewayAppId: 'any',
-        osImages: [info.os_image_hash, IMAGE.toString('hex')],
-        kms: { mrAggregated: [info.mr_aggregated], allowAnyDevice: true },
-        apps: { [`0x${client.appId.toString('hex')}`]: registered },
-      }),
-    );
+    const policy = {
+      gatewayAppId: 'any',
+      osImages: [info.os_image_hash, IMAGE.toString('hex')],
+      kms: { mrAggregated: [info.mr_aggregated], allowAnyDevice: true },
+    };
+    writeFileSync(workspace.policyFile, JSON.stringify(policy));
     // Finish ends what this part of the test talks to.
     const finishing = ({ path }: DescribedCall): boolean => /finish/i.test(path);
     const document = new OpenapiDocument('onboard');
@@ -145,6 +142,7 @@ describe('what the services answer is what openapi/ says', () => {
     for (const call of [...document.calls.filter((other) => !finishing(other)), finish])
       document.check(call, await onboard(call));
     await expect.poll(() => app.life, { timeout: 10_000 }).toBe('serving');
+    writeFileSync(workspace.policyFile, JSON.stringify({ ...policy, apps: { [`0x${client.appId.toString('hex')}`]: registered } }));
 
     const identity = await attestedIdentity(port, machineOf(client));
     const attested = sender(`https://localhost:${port}`, { connect: { rejectUnauthorized: false, ...identity } });

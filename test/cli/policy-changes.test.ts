@@ -19,7 +19,7 @@ const root = (n: number) => ({ caPubkey: `a${n}`.repeat(91), k256Pubkey: `02${ha
 const withApp = (more = {}) => ({
   rootEpochs: [0, 1, 2, 3].map(root),
   currentRootEpoch: 1,
-  apps: { [`0x${ID.toUpperCase()}`]: { composeHashes: [hash(0)], currentAppEpoch: 1, ...more } },
+  apps: { [`0x${ID.toUpperCase()}`]: { composeHashes: [hash(0)], allowAnyDevice: true, currentAppEpoch: 1, ...more } },
 });
 
 async function filesWith(...policies: object[]) {

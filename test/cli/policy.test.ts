@@ -11,7 +11,7 @@ import { refusedWith } from '../support/refused-with.js';
 const appId = 'ab'.repeat(20);
 const hash = (n: number): string => `c${n}`.repeat(32);
 const HEAD = `{\r\n\t"kms": {"mrAggregated": [],   "allowAnyDevice": true},\r\n`;
-const ENTRY = { composeHashes: [`0x${hash(0).toUpperCase()}`], declaredKeys: ['a'], platforms: ['tdx'] };
+const ENTRY = { composeHashes: [`0x${hash(0).toUpperCase()}`], allowAnyDevice: true, declaredKeys: ['a'], platforms: ['tdx'] };
 const POLICY = `${HEAD}\t"apps": {"0x${appId.toUpperCase()}": ${JSON.stringify(ENTRY)}}\r\n}`;
 
 async function fileWith(text: string) {

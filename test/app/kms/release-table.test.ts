@@ -169,7 +169,7 @@ const TABLE: readonly (readonly [string, Case, Answers])[] = [
   [
     'nothing can be recorded',
     { core: { audit: { directory: `${import.meta.filename}/audit` } } },
-    { all: 'audit log cannot be written' },
+    { all: 'audit log cannot be written', ...exports(RELEASED) },
   ],
 ];
 

@@ -1,11 +1,12 @@
 import { createHash } from 'node:crypto';
+import { writeFileSync } from 'node:fs';
 import { createServer, type IncomingMessage, type Server, type ServerResponse } from 'node:http';
 import type { AddressInfo } from 'node:net';
 import { afterAll, beforeAll, beforeEach, describe, expect, it } from 'vitest';
 import { SILENT } from '../../../src/lib/log/log.js';
 import {
   identityOf,
-  RECORDED_AT,
+  RECORDED_AT, RECORDED_TRUST,
   recordedCore,
   recordedKeyDirectory,
   vectorText,
@@ -108,7 +109,7 @@ async function getAppKey(
 const SINCE_THEN = ['root_epoch', 'sealed_env_key', 'app_epoch'];
 
 describe('the policy webhook', () => {
-  it.each(['tdx', 'tdx-after-ready', 'gcp-tdx', 'nitro'])(
+  it.each(['tdx', 'tdx-after-ready', 'nitro'])(
     'is sent the same JSON key for key, and ours after it: %s',
     async (name) => {
       const entry = named(name);
@@ -151,6 +152,12 @@ describe('the policy webhook', () => {
     },
   );
 
+  it('is not asked about GCP as long as no project is listed', async () => {
+    const { body } = await getAppKey(named('gcp-tdx'));
+    expect(body).toEqual({ error: 'gcp tdx key release is not enabled: core.gcp_projects is empty', code: 'UNAUTHORIZED' });
+    expect(received).toEqual([]);
+  });
+
   it('is not asked about SEV-SNP as long as its gate is closed, for no kind of key', async () => {
     for (const method of ['GetAppKey', 'GetKmsKey']) {
       const { status, body } = await getAppKey(named('sev-snp'), method);
@@ -164,10 +171,14 @@ describe('the policy webhook', () => {
 
   it('is sent the same keys for SEV-SNP when the gate is open, the hash of the chip id for the device', async () => {
     const url = `http://127.0.0.1:${(webhook.address() as AddressInfo).port}`;
+    const minimum = kms.path('minimum.json');
+    writeFileSync(minimum, JSON.stringify([{ cpuid: '00a00f11', bootloader: 0, tee: 0, snp: 0, microcode: 0 }]));
     const open = await Replica.start({
       core: recordedCore(recordedKeyDirectory(), {
         auth_api: { type: 'webhook', webhook: { url } },
         sev_snp_key_release: true,
+        // The recorded chain names no revocation list.
+        attestation: { ...RECORDED_TRUST, sev_snp_tcb_requirements_file: minimum, insecure_skip_amd_revocation: true },
       }),
       overrides: { clock: () => RECORDED_AT },
     });

@@ -103,7 +103,7 @@ async function runningOn(platform: MachineName, more = {}): Promise<Record<strin
 const silentEntry: Change = (kms) => {
   kms.policy = JSON.stringify({
     ...JSON.parse(kms.policy),
-    apps: { [hex(APP.appId)]: { composeHashes: [hex(APP.composeHash)] } },
+    apps: { [hex(APP.appId)]: { composeHashes: [hex(APP.composeHash)], allowAnyDevice: true } },
   });
   return {};
 };

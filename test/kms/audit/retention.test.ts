@@ -1,6 +1,5 @@
 import { readFileSync, rmSync, writeFileSync } from 'node:fs';
 import { expect, it, onTestFinished, vi } from 'vitest';
-import { createKmsApp } from '../../../src/app/kms/kms.js';
 import { exportAudit } from '../../../src/cli/audit/releases.js';
 import { SILENT } from '../../../src/lib/log/log.js';
 import { NO_RECORDS, recordLine, statedEnd } from '../../../src/kms/audit/chain.js';
@@ -11,6 +10,7 @@ import { configOf } from '../../support/development-kms.js';
 import { filesOf, linesOf, printed } from '../../support/kms/audit-files.js';
 import { newDirectory, openLog, releaseTo, root } from '../../support/kms/audit-log.js';
 import { observedWorkspace } from '../../support/observed-kms.js';
+import { createRootedKms } from '../../support/kms/first-root.js';
 
 const day = (number: number): number => Date.UTC(2024, 0, number);
 const MISSING = [expect.stringMatching(/^records 1 to \d+ are missing/)];
@@ -204,13 +204,13 @@ it('runs in a KMS only with retention_days', async () => {
   vi.useRealTimers();
   const workspace = observedWorkspace();
   const filesAfter = async (settings: object): Promise<number> => {
-    const app = createKmsApp(configOf(workspace, { audit: { directory, ...settings } }));
+    const app = createRootedKms(configOf(workspace, { audit: { directory, ...settings } }));
     await app.start();
     await app.stop(0);
     return filesOf(directory).length;
   };
   await expect(filesAfter({ retention_days: 0 })).rejects.toThrow('retention_days');
-  await expect(filesAfter({ retention_days: 30, directory: '' })).rejects.toThrow('needs a directory');
+  await expect(filesAfter({ retention_days: 30, directory: undefined, insecure_no_disk: true })).rejects.toThrow('needs a directory');
   expect(await filesAfter({})).toBeGreaterThan(7);
   // The years in which the KMS did not run count only when the operator says so.
   expect(await filesAfter({ retention_days: 30 })).toBeGreaterThan(7);

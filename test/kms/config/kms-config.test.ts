@@ -60,7 +60,7 @@ describe('KMS configuration', () => {
       nitroTpmKeyRelease: false,
       gcpProjects: [],
       metricsEnabled: true,
-      audit: { directory: null, segmentBytes: 4_194_304, peers: [] },
+      audit: { directory: null, insecureNoDisk: false, segmentBytes: 4_194_304, peers: [] },
       authApi: {
         type: 'webhook',
         url: 'http://127.0.0.1:1',
@@ -71,6 +71,7 @@ describe('KMS configuration', () => {
       },
       attestation: {
         insecureAllowExternalTrustAnchors: false,
+        insecureSkipAmdRevocation: false,
         pccsUrls: [],
         collateralFile: null,
         collateralCache: { directory: '/etc/kms/certs/collateral', maxAgeSeconds: null, refreshSeconds: 21_600 },

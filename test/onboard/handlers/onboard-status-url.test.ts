@@ -27,7 +27,7 @@ it('tells how far onboarding is, whatever the policy answers, and keeps the answ
   const { os_image_hash, mr_aggregated } = first.machine ?? {};
   writeFileSync(
     workspace.policyFile,
-    JSON.stringify({ osImages: [os_image_hash], kms: { mrAggregated: [mr_aggregated] } }),
+    JSON.stringify({ osImages: [os_image_hash], kms: { mrAggregated: [mr_aggregated], allowAnyDevice: true } }),
   );
   expect(await status()).toMatchObject({ registration: { state: 'allowed', reason: '' }, keys: null });
 

@@ -14,7 +14,7 @@ const workspace = createWorkspace();
 let kms: KmsApp;
 
 function demand(rules: object): void {
-  const apps = { [APP_ID]: { composeHashes: [COMPOSE_HASH], ...rules } };
+  const apps = { [APP_ID]: { composeHashes: [COMPOSE_HASH], allowAnyDevice: true, ...rules } };
   writeFileSync(workspace.policyFile, JSON.stringify({ osImages: [IMAGE.toString('hex')], apps }));
 }
 
