@@ -151,7 +151,16 @@ async function startKms(site: Site): Promise<string> {
   const hash = hex(sha256(compose));
   writeFileSync(
     site.paths.policy,
-    JSON.stringify({ ...policy, apps: { [hash.slice(0, 40)]: { composeHashes: [hash], allowAnyDevice: true, platforms: ['tdx', 'sev-snp', 'nitro-tpm'] } } }),
+    JSON.stringify({
+      ...policy,
+      apps: {
+        [hash.slice(0, 40)]: {
+          composeHashes: [hash],
+          allowAnyDevice: true,
+          platforms: ['tdx', 'sev-snp', 'nitro-tpm'],
+        },
+      },
+    }),
   );
   await vi.waitFor(() => getMeta(site, 'localhost'), 60_000);
   return compose;

@@ -142,7 +142,10 @@ describe('what the services answer is what openapi/ says', () => {
     for (const call of [...document.calls.filter((other) => !finishing(other)), finish])
       document.check(call, await onboard(call));
     await expect.poll(() => app.life, { timeout: 10_000 }).toBe('serving');
-    writeFileSync(workspace.policyFile, JSON.stringify({ ...policy, apps: { [`0x${client.appId.toString('hex')}`]: registered } }));
+    writeFileSync(
+      workspace.policyFile,
+      JSON.stringify({ ...policy, apps: { [`0x${client.appId.toString('hex')}`]: registered } }),
+    );
 
     const identity = await attestedIdentity(port, machineOf(client));
     const attested = sender(`https://localhost:${port}`, { connect: { rejectUnauthorized: false, ...identity } });

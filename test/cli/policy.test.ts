@@ -11,7 +11,12 @@ import { refusedWith } from '../support/refused-with.js';
 const appId = 'ab'.repeat(20);
 const hash = (n: number): string => `c${n}`.repeat(32);
 const HEAD = `{\r\n\t"kms": {"mrAggregated": [],   "allowAnyDevice": true},\r\n`;
-const ENTRY = { composeHashes: [`0x${hash(0).toUpperCase()}`], allowAnyDevice: true, declaredKeys: ['a'], platforms: ['tdx'] };
+const ENTRY = {
+  composeHashes: [`0x${hash(0).toUpperCase()}`],
+  allowAnyDevice: true,
+  declaredKeys: ['a'],
+  platforms: ['tdx'],
+};
 const POLICY = `${HEAD}\t"apps": {"0x${appId.toUpperCase()}": ${JSON.stringify(ENTRY)}}\r\n}`;
 
 async function fileWith(text: string) {
@@ -99,9 +104,13 @@ it('revokes despite a mistake elsewhere, and reports that', async () => {
 });
 
 it('says that a KMS refuses an entry without devices, until one is named', async () => {
-  const options = { ...(await fileWith(POLICY)), appId, composeHash: hash(0) };
-  const warnings = [expect.stringMatching(`a mistake.*apps.${appId}.allowAnyDevice`)];
-  expect(await allow(undefined, options)).toMatchObject({ status: 0, warnings, json: { warnings } });
+  const options = {
+    ...(await fileWith(JSON.stringify({ apps: { [appId]: { composeHashes: [hash(0)] } } }))),
+    appId,
+    composeHash: hash(0),
+  };
+  const problems = [expect.stringContaining(`apps.${appId}.allowAnyDevice`)];
+  expect(await allow(undefined, options)).toMatchObject({ status: 1, json: { problems } });
   expect(await allow(undefined, { ...options, device: [hash(1)] })).toMatchObject({ status: 0, warnings: [] });
 });
 

@@ -21,7 +21,7 @@ function expectLoads(config: string, weakChoices: readonly string[], mayBeFirst 
 
 describe('Kubernetes', () => {
   test('the KMS takes the configuration', () =>
-    expectLoads(textOf('deploy/kms/kubernetes/kms.toml'), ['core.handover']));
+    expectLoads(textOf('deploy/kms/kubernetes/kms.toml'), ['core.handover', 'core.audit.insecure_no_disk']));
 });
 
 describe('Compose', () => {

@@ -46,7 +46,11 @@ function machine(name: MachineName): EvidenceSource {
   }).evidence;
 }
 
-const OPEN_GATES = { gcp_projects: [DEVELOPMENT_GCP_PROJECT], sev_snp_key_release: true, aws_nitro_tpm_key_release: true };
+const OPEN_GATES = {
+  gcp_projects: [DEVELOPMENT_GCP_PROJECT],
+  sev_snp_key_release: true,
+  aws_nitro_tpm_key_release: true,
+};
 
 /** Calls GetAttestationInfo and then Bootstrap, and returns both answers; `between` runs between the calls. */
 async function onboard(

@@ -30,7 +30,10 @@ const sysConfig = {
 };
 
 async function startAgent(files: AgentDirectory): Promise<void> {
-  const { sev_snp_tcb_requirements_file: _ofKms, ...attestation } = createWorkspace().core['attestation'] as Record<string, unknown>;
+  const { sev_snp_tcb_requirements_file: _ofKms, ...attestation } = createWorkspace().core['attestation'] as Record<
+    string,
+    unknown
+  >;
   const simulator = { machine: 'sev-snp', mock_attestation_seed: hex(SEED) };
   const change = { default: { core: { ...attestation, simulator } } };
   expect((await checkAgent(files.configFile(change)))[1].problems).toEqual([]);

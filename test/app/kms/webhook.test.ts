@@ -6,7 +6,8 @@ import { afterAll, beforeAll, beforeEach, describe, expect, it } from 'vitest';
 import { SILENT } from '../../../src/lib/log/log.js';
 import {
   identityOf,
-  RECORDED_AT, RECORDED_TRUST,
+  RECORDED_AT,
+  RECORDED_TRUST,
   recordedCore,
   recordedKeyDirectory,
   vectorText,
@@ -154,7 +155,10 @@ describe('the policy webhook', () => {
 
   it('is not asked about GCP as long as no project is listed', async () => {
     const { body } = await getAppKey(named('gcp-tdx'));
-    expect(body).toEqual({ error: 'gcp tdx key release is not enabled: core.gcp_projects is empty', code: 'UNAUTHORIZED' });
+    expect(body).toEqual({
+      error: 'gcp tdx key release is not enabled: core.gcp_projects is empty',
+      code: 'UNAUTHORIZED',
+    });
     expect(received).toEqual([]);
   });
 

@@ -141,7 +141,13 @@ it('check compares nothing with the error of a replica', async () => {
 
 it('check takes no minimum firmware from a policy with a mistake', async () => {
   const file = { path: fileWith({ osImages: 1 }) };
-  const trials = trySnpMinimum(configWith({ sev_snp_key_release: true, attestation: { sev_snp_tcb_requirements_file: fileWith([]) }, auth_api: { type: 'file', file } }));
+  const trials = trySnpMinimum(
+    configWith({
+      sev_snp_key_release: true,
+      attestation: { sev_snp_tcb_requirements_file: fileWith([]) },
+      auth_api: { type: 'file', file },
+    }),
+  );
   expect(await Promise.all(trials)).toMatchObject([
     { status: 'failed', says: 'not known: the policy file has a mistake' },
   ]);

@@ -210,7 +210,9 @@ it('runs in a KMS only with retention_days', async () => {
     return filesOf(directory).length;
   };
   await expect(filesAfter({ retention_days: 0 })).rejects.toThrow('retention_days');
-  await expect(filesAfter({ retention_days: 30, directory: undefined, insecure_no_disk: true })).rejects.toThrow('needs a directory');
+  await expect(filesAfter({ retention_days: 30, directory: undefined, insecure_no_disk: true })).rejects.toThrow(
+    'needs a directory',
+  );
   expect(await filesAfter({})).toBeGreaterThan(7);
   // The years in which the KMS did not run count only when the operator says so.
   expect(await filesAfter({ retention_days: 30 })).toBeGreaterThan(7);

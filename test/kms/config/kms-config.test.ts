@@ -238,10 +238,7 @@ describe('KMS configuration', () => {
       root_ca: rootCa,
       urls: { amd_kds: ' http://kds:8080/vcek/v1 ' },
     };
-    const config = completedConfig(
-      { core: { image: { gcp_pcr0: [`0x${'AB'.repeat(32)}`] }, attestation } },
-      'x',
-    );
+    const config = completedConfig({ core: { image: { gcp_pcr0: [`0x${'AB'.repeat(32)}`] }, attestation } }, 'x');
     expect(config.image.gcpFirmware).toEqual(['ab'.repeat(32)]);
     expect(config.attestation).toMatchObject({
       amdKdsUrl: 'http://kds:8080/vcek/v1',

@@ -96,7 +96,10 @@ function guestOf(kms: Replica, file: string, clock: () => number, more: object =
     compose: { key_provider: 'kms', key_provider_id: pin },
     sysConfig: { vm_config: JSON.stringify({ os_image_hash: IMAGE.toString('hex') }) },
   });
-  const { sev_snp_tcb_requirements_file: _ofKms, ...trust } = kms.workspace.core['attestation'] as Record<string, unknown>;
+  const { sev_snp_tcb_requirements_file: _ofKms, ...trust } = kms.workspace.core['attestation'] as Record<
+    string,
+    unknown
+  >;
   const core = {
     ...trust,
     collateral_file: file,

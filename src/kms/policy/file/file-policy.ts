@@ -194,7 +194,10 @@ export class FilePolicy implements AppAuthorizer, KeyNames {
       apps,
       entry,
       identityNames: uncontestedNames(apps, entry?.identityNames ?? []),
-      denialReasons: misplaced.length > 0 ? misplaced : [...appDenialReasons(info, rules, entry), ...enclaveImageReasons(info, apps)],
+      denialReasons:
+        misplaced.length > 0
+          ? misplaced
+          : [...appDenialReasons(info, rules, entry), ...enclaveImageReasons(info, apps)],
       imageAllowed: allowsImage(info, general, entry),
     };
   }

@@ -15,7 +15,11 @@ const onDevices = (rules: object): object => ({ allowAnyDevice: !('devices' in r
 const problem = new PolicyError('BACKEND_ANSWER_INVALID', 'unusable');
 
 function policyOf(entry: object = {}, general: object = {}, parts: Partial<PolicyParts> = {}, number = 0): FilePolicy {
-  const usual = { gatewayAppId: 'gw', osImages: [osImageHash], kms: { mrAggregated: [mrAggregated], allowAnyDevice: true } };
+  const usual = {
+    gatewayAppId: 'gw',
+    osImages: [osImageHash],
+    kms: { mrAggregated: [mrAggregated], allowAnyDevice: true },
+  };
   const json = { ...usual, apps: { [appId]: { ...ENTRY, ...onDevices(entry) } }, ...general };
   const read = { ...POLICY_FORMAT.understand(json).parts, ...parts };
   const revision = number === 0 ? {} : { revision: { number, hash: '' } };
@@ -84,7 +88,13 @@ it.each<[string, entry: object, Partial<BootInfo>, reasons: (string | RegExp)[],
     ['Enclave'],
   ],
   ["names an enclave's image elsewhere", { osImages: [composeHash] }, { osImageHash: composeHash }, []],
-  ['is on GCP beside a malformed entry', {}, ON_GCP, [], { apps: { [OTHER_APP]: null, [appId]: { ...ENTRY, gcpProjects: ['7'] } } }],
+  [
+    'is on GCP beside a malformed entry',
+    {},
+    ON_GCP,
+    [],
+    { apps: { [OTHER_APP]: null, [appId]: { ...ENTRY, gcpProjects: ['7'] } } },
+  ],
   ['has new drivers', DRIVER, gpusOf('550.90.07', '560.1'), []],
   ['has one old driver', DRIVER, gpusOf('560.1', '550.90'), [/driver 550.90, but at least 550.90.07 is needed$/]],
   ['has a driver of no known form', DRIVER, gpusOf('999\nforged'), ['driver of an unknown version']],

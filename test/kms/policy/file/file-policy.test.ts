@@ -212,7 +212,11 @@ describe('a mistake in the policy file', () => {
   });
 
   it('in a list that others depend on allows nothing, and takes nothing from the others', async () => {
-    write({ ...policy, osImages: ['image', tdx.osImageHash], kms: { mrAggregated: [7, tdx.mrAggregated], allowAnyDevice: true } });
+    write({
+      ...policy,
+      osImages: ['image', tdx.osImageHash],
+      kms: { mrAggregated: [7, tdx.mrAggregated], allowAnyDevice: true },
+    });
     await files.authorizeApp(tdx);
     await files.authorizeKms(tdx);
     expect(String(logged.findLast(({ level }) => level === 'warn')?.fields['error'])).toMatch(

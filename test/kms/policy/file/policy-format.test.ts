@@ -70,7 +70,13 @@ describe('the service and `kms check`', () => {
       'warning',
       'hides its chip id',
     ],
-    ['no devices and no flag', withApp({ allowAnyDevice: undefined }), 'allowed', 'warning', 'allows any device'],
+    [
+      'no devices and no flag',
+      withApp({ allowAnyDevice: undefined }),
+      'NOT_REGISTERED',
+      'failed',
+      'allowAnyDevice: must be true or false',
+    ],
     [
       'a short hash',
       withApp({ composeHashes: [HASH, HASH.slice(1)] }),
