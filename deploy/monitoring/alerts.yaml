@@ -149,7 +149,7 @@ groups:
         expr: increase(dstack_kms_chain_dissents_total[15m]) > 2
         labels: { severity: warning }
         annotations:
-          summary: A chain provider contradicts the quorum. It follows another fork, or it lies.
+          summary: A chain provider contradicts the quorum. It has missed a change, follows another fork, or lies.
       - alert: DstackKmsChainCostly
         expr: rate(dstack_kms_chain_requests_total[30m]) > 1
         for: 15m

@@ -24,5 +24,7 @@ export async function chainBehindNames(site: Site, names: Names) {
   const providers: Link[] = [];
   for (const name of ['rpc1.test', 'rpc2.test', 'rpc3.test']) providers.push(await Link.start(site, names, name, port));
   const urls = providers.map(({ host }) => `https://${host}`);
-  return { providers, config: { auth_api: { type: 'chain', chain: { ...chain, rpc_urls: urls } } } };
+  // One server with one certificate stands for all three.
+  const auth_api = { type: 'chain', insecure_allow_public_cas: true, chain: { ...chain, rpc_urls: urls } };
+  return { providers, config: { auth_api } };
 }
