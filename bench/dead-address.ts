@@ -96,7 +96,11 @@ async function startKms(site: Site, checkout: string, addresses: readonly string
   const [keys, config, hosts] = [join(own, 'keys'), join(own, 'kms.json'), join(own, 'hosts')];
   cpSync(paths.keys, keys, { recursive: true });
   const webhook = { url: `http://${NAME}:${site.port}` };
-  const core = { cert_dir: keys, admin: { socket: join(own, 'admin.sock') }, auth_api: { type: 'webhook', webhook } };
+  const core = {
+    cert_dir: keys,
+    admin: { socket: join(own, 'admin.sock') },
+    auth_api: { type: 'webhook', webhook, insecure_allow_http: true },
+  };
   const settings = mergeDocuments(parse(readFileSync(paths.kmsConfig, 'utf8')), { rpc: { port }, core });
   writeFileSync(config, JSON.stringify(settings));
   writeFileSync(hosts, addresses.map((address) => `${address} ${NAME}\n`).join(''));

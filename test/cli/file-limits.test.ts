@@ -27,7 +27,7 @@ const INPUTS = {
   'recorded attestation': agent({ platform: 'fixture', simulator: { attestation_file: 'input' } }),
   'seed file': kms({ evidence: { source: 'development', seed_file: 'input' } }),
   'htpasswd file': kms({ admin: { enabled: true, htpasswd_file: 'input' } }),
-  'admin key': kms({ admin: { enabled: true, auth_token: 't', tls: { key: 'input' } } }),
+  'admin key': kms({ admin: { enabled: true, auth_token: 't'.repeat(20), tls: { key: 'input' } } }),
   'file of the key directory': { ...kms({}), file: 'keys/root-epoch' },
   policy: kms({ auth_api: { type: 'file', file: { path: 'input' } } }, 'kms check -c'),
   'known measurements': kms({ image: { known_measurements: 'input' } }, 'kms check -c'),
@@ -42,6 +42,7 @@ const INPUTS = {
 /** Everything that `kms check` tries stays in the directory of the test. */
 const OFFLINE_KMS = {
   cert_dir: 'keys',
+  handover: 'off',
   auth_api: { type: 'file', file: { path: 'none' } },
   attestation: { collateral_file: 'none' },
   evidence: { agent_address: 'unix:none' },

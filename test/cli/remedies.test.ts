@@ -288,7 +288,7 @@ follows(['openssl rand'], 'the admin token is short', async (advised) => {
   const withToken = (token: string): Promise<string> =>
     checked(workspace, { admin: { enabled: true, address: '127.0.0.1', port: 1, auth_token: token } });
   const token = await succeeds(advised(await withToken('a-short-token'), 'openssl rand'));
-  expect(await withToken(token)).not.toContain('short-admin-token');
+  expect(await withToken(token)).not.toContain('can be guessed');
 });
 
 follows(['openssl s_client'], 'a PCCS has a self-signed certificate', async (advised) => {

@@ -105,7 +105,7 @@ test('the host shuts the machine down over vsock, and nobody else does', async (
 
 test('the application listener works over vsock, and lets calls in flight finish when the agent is told to stop', async () => {
   const agent = await startAgent({
-    internal: { address: 'vsock:0xffffffff', port: 8000 },
+    internal: { address: 'vsock:0xffffffff', port: 8000, insecure_allow_network: true },
     default: { core: { simulator: { quote_delay_ms: 1500 } } },
   });
   const path = agent.socket(8000);

@@ -5,7 +5,7 @@ import { publicKeysInPem } from '../../attestation/forms/certificate.js';
 import type { ChainConfig } from '../../kms/config/chain-config.js';
 import { sourceOf } from '../../lib/config/config-files.js';
 import { valueAt } from '../../lib/config/merge.js';
-import { parseKmsConfig, readKmsConfig } from '../../kms/config/kms-config.js';
+import { readKmsConfig, readKmsSettings } from '../../kms/config/kms-config.js';
 import { hex, readHex } from '../../lib/encoding/hex.js';
 import { readJson } from '../../lib/encoding/json.js';
 import { isJsonObject } from '../../lib/encoding/json-fields.js';
@@ -54,7 +54,7 @@ export async function readInputs(
     const isFleet = valueAt(document.value, 'settings') !== undefined;
     const fleet = isFleet ? (await import('../shared/fleet-file/fleet-file.js')).readFleetFile(file) : null;
     const { authApi, certDir, keyringDir, audit } =
-      fleet?.config ?? parseKmsConfig(document.value, sourceOf(document), environment);
+      fleet?.config ?? readKmsSettings(document.value, sourceOf(document), environment);
     if (authApi.type !== 'chain') throw new Error(`${file}: core.auth_api.type is "${authApi.type}", not "chain"`);
     if (fleet !== null) {
       const copies = globSync('audit/*', { cwd: fleet.directory }).map((copy) => join(fleet.directory, copy));

@@ -247,6 +247,11 @@ export function parseKmsConfig(value: unknown, source: string, environment: Envi
   return config;
 }
 
+/** For a command that only reads some settings. It leaves out what `unsafeSettings` refuses of a KMS that would start. */
+export function readKmsSettings(value: unknown, source: string, environment: Environment): KmsConfig {
+  return configOf(value, foldListeners(value, source), source, environment);
+}
+
 type Environment = Readonly<Record<string, string | undefined>>;
 
 function configOf(value: unknown, folded: FoldedListeners, source: string, environment: Environment) {

@@ -24,6 +24,7 @@ import {
   type Workspace,
 } from '../../support/development-kms.js';
 import { keyDirectory } from '../../support/key-directory.js';
+import { openWindow } from '../../support/kms/admin-client.js';
 import { post } from '../../support/kms/onboard-client.js';
 import { keys as vectorKeys } from '../../support/kms/root-keys.js';
 import { PolicyService } from '../../support/policy-service.js';
@@ -145,7 +146,9 @@ it('applications get the current keys of rotated ones, earlier ones on request, 
 
 it('another KMS that joins has the keys of all epochs', async () => {
   Object.assign(service, { rootEpoch: 1, rootEpochHash: HASHES[1], appEpoch: 1 });
-  const source = apps.at(-1) ?? (await start());
+  await Promise.all(apps.splice(0).map((kms) => kms.stop(500)));
+  const source = await start();
+  await openWindow(workspace);
   const replica = createWorkspace();
   const joining = await start(replica);
   const answer = await post(portOf(joining), 'Onboard', {

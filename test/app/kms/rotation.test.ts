@@ -11,7 +11,7 @@ import { sha256 } from '../../../src/lib/crypto/sha256.js';
 import { hex } from '../../../src/lib/encoding/hex.js';
 import { dstack } from '../../support/bin/run-dstack.js';
 import { SEED, testApp } from '../../support/development-kms.js';
-import { callAdmin } from '../../support/kms/admin-client.js';
+import { callAdmin, openWindow } from '../../support/kms/admin-client.js';
 import { post, serving } from '../../support/kms/onboard-client.js';
 import { restart, start, type Started, startSource, stopAll, stops } from '../../support/kms/replicas.js';
 import { fileGovernance, type ListedRoot, newestRoot, pinnedClient, verifier } from '../../support/kms/rotation.js';
@@ -95,6 +95,7 @@ it('of two replicas that made a root, the one that lost fetches the other, also 
   await post(other.port, 'Finish', {});
   const source = { source_url: `https://localhost:${await serving(other.app)}` };
   const winner = await newestRoot(other.workspace);
+  await openWindow(other.workspace);
   expect(winner).toMatchObject({ ...body, epoch: 1 });
 
   await owner.register(winner);
@@ -111,9 +112,10 @@ it('of two replicas that made a root, the one that lost fetches the other, also 
 }, 180_000);
 
 it('the admin port hands over the roots to a listed, attested KMS with the token, and the main port to nobody', async () => {
-  const port = await sparePort();
+  const [port, secret] = [await sparePort(), 'the token of the administrators'];
   const source = await startSource({
-    admin: { enabled: true, port, tls: {}, auth_token: 'token' },
+    handover: 'window',
+    admin: { enabled: true, port, tls: {}, auth_token: secret },
     onboard: { address: '127.0.0.1', port: 0, public_key_handover: false },
     require_session_binding: true,
   });
@@ -129,9 +131,11 @@ it('the admin port hands over the roots to a listed, attested KMS with the token
   expect(await onboard(source.port, '')).toContain('public KMS key handover is disabled');
   expect(await onboard(port, '')).toContain('needs an admin token');
   expect(await onboard(port, 'wrong')).toContain('refused the admin token');
-  const unattested = await client(port).call('Admin.GetKmsKey', {}, { authorization: 'Bearer token' });
+  const unattested = await client(port).call('Admin.GetKmsKey', {}, { authorization: `Bearer ${secret}` });
   expect(unattested.json()).toMatchObject({ code: 'UNAUTHORIZED' });
-  expect(await onboard(port, 'token')).toContain(source.root);
+  expect(await onboard(port, secret)).toContain('only while an administrator lets it');
+  await client(port).call('Admin.SetHandoverWindow', { seconds: 60 }, { authorization: `Bearer ${secret}` });
+  expect(await onboard(port, secret)).toContain(source.root);
   expect(
     String((await client(source.port).get('/metrics')).body).match(/^dstack_kms_key_releases_total.*export.*/gm),
   ).toEqual([

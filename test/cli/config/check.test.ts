@@ -22,6 +22,11 @@ function file(name: string, content: string | Buffer): string {
 const check = (service: ServiceName, path: string): Promise<string> =>
   checkConfig(service, path, {}).then(({ text }) => text.join('\n'), String);
 
+const REQUIRED = ['core.auth_api.file.path = "p.json"', 'core.handover = "off"'];
+
+/** Adds what every KMS needs, unless the text opens a table of its own. */
+const completed = (toml: string): string => (toml.startsWith('[') ? toml : [toml, ...REQUIRED].join('\n'));
+
 describe('config check', () => {
   it.each<[ServiceName, string, string | RegExp]>([
     ['kms', '[core]\n[core]', 'line 2, column 2: [core] is there twice'],
@@ -30,7 +35,6 @@ describe('config check', () => {
     ['kms', '[core.auth_api]\ncore.persist = true', 'belongs to the last [table]'],
     ['kms', 'rpc.address = "127.0.0.1:8000"', 'the port belongs in rpc.port'],
     ['kms', 'listeners.guest.address = "a:1"', 'the port belongs in listeners.guest.port'],
-    ['kms', 'core.auth_api.file.path = "p.json"', 'no effect without type = "file"'],
     ['kms', 'core.auth_api.type = "dev"', 'would give keys to every real machine'],
     ['kms', 'core.appraisal.accepted_tcb_statuses = ["uptodate"]', 'must be one of UpToDate, '],
     ['kms', 'core.appraisal.accepted_tcb_statuses = "UpToDate"', 'must be "any" or a list'],
@@ -38,7 +42,7 @@ describe('config check', () => {
     ['kms', 'core.attestation.collateral_file = "~/none.json"', 'cannot read /'],
     ['kms', 'core.evidence.agent_address = "/run/a.sock"', 'unix:<path>'],
     ['kms', 'core.onboard.auto_bootstrap_domain = "https://kms"', 'the name alone'],
-    ['kms', 'core.admin = { enabled = true, auth_token = "t", port = 8000 }', 'a port of its own'],
+    ['kms', `core.admin = { enabled = true, auth_token = "${'t'.repeat(20)}", port = 8000 }`, 'a port of its own'],
     ['kms', 'rpc.health_port = 8000', 'rpc.health_port needs a port of its own'],
     ['agent', 'default.log_level = "normal"', /^OK.*\nnot checked: the compose file/],
     ['agent', 'default.log_level = "loud"', 'must be one of trace, '],
@@ -47,21 +51,27 @@ describe('config check', () => {
     ['agent', 'default.core.simulator = { enabled = false, quote_file = "q", event_log_file = "e" }', /^OK/],
     ['agent', 'default.core.simulator = { enabled = true, quote_file = "q" }', 'simulator.attestation_file'],
   ])('%s %j says %s', async (service, toml, expected) =>
-    expect(await check(service, file('a.toml', toml))).toMatch(expected),
+    expect(await check(service, file('a.toml', service === 'kms' ? completed(toml) : toml))).toMatch(expected),
   );
 
   it('reads text as Windows saves it, and refuses what it would garble', async () => {
-    expect(await check('kms', file('KMS.TOML', Buffer.from('\ufeff[core]\r\n', 'utf16le')))).toMatch(/^OK/);
+    expect(await check('kms', file('KMS.TOML', Buffer.from(`\ufeff${REQUIRED.join('\r\n')}\r\n`, 'utf16le')))).toMatch(
+      /^OK/,
+    );
     expect(() => loadConfigFile(file('a.toml', Buffer.from('\na = "ü"', 'latin1')))).toThrow('not UTF-8, line 2');
     expect(() => loadConfigFile(file('a.json', '{"a":1,"a":2}'))).toThrow('a is there twice');
   });
 
   it.each([
-    ['a.toml', '# Zürich\nrpc.port = 1', 'not UTF-8, line 1'],
-    ['a.json', '{"rpc":{"port":1 , "port":1}}', 'rpc.port is there twice'],
+    ['a.toml', completed('# Zürich\nrpc.port = 1'), 'not UTF-8, line 1'],
+    [
+      'a.json',
+      '{"rpc":{"port":1 , "port":1},"core":{"handover":"off","auth_api":{"file":{"path":"p"}}}}',
+      'rpc.port is there twice',
+    ],
   ])('fails for a harmless mistake in %s, which the service still reads', async (name, text, mistake) => {
     const path = file(name, Buffer.from(text, 'latin1'));
-    expect(loadConfigFile(path)).toEqual({ rpc: { port: 1 } });
+    expect(loadConfigFile(path)).toMatchObject({ rpc: { port: 1 } });
     expect(await check('kms', path)).toContain(mistake);
   });
 });

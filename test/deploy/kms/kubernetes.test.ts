@@ -49,7 +49,9 @@ async function configuredImage(root: Root, policyUrl: string): Promise<string> {
   const admin = guideAdmin.replace('<SHA-256 of the token>', hash('sha256', ADMIN_TOKEN));
   // So that certificates run out during the roll.
   const identity = { svid_lifetime: 20 };
-  const config = mergeDocuments(parse(shipped + admin), { core: { image, evidence, attestation, identity } });
+  const config = mergeDocuments(parse(shipped + admin), {
+    core: { image, evidence, attestation, identity, auth_api: { insecure_allow_http: true } },
+  });
   writeFileSync(join(directory, 'kms.toml'), stringify(config).replaceAll(directory, '/etc/kms'));
   await makeImage('kms', `oci-archive:${inRepository('build/cluster/kms.tar')}`, [directory, '/etc/kms']);
   return loadImage('kms');
@@ -129,7 +131,8 @@ test(
       listen: { rpc: { port: OUTSIDE_PORT } },
       overrides: {},
       core: {
-        auth_api: { type: 'webhook', webhook: { url } },
+        auth_api: { type: 'webhook', webhook: { url }, insecure_allow_http: true },
+        handover: 'insecure-always',
         onboard: { ...STANDALONE.onboard, auto_bootstrap_domain: NODE },
       },
     });

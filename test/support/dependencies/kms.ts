@@ -25,8 +25,9 @@ export interface KmsOptions {
   readonly logFile?: string;
 }
 
+/** The tests' services have names, and no pinned CA. */
 export const askingPolicyAt = (url: string): Record<string, unknown> => ({
-  auth_api: { type: 'webhook', webhook: { url } },
+  auth_api: { type: 'webhook', webhook: { url }, insecure_allow_http: true, insecure_allow_public_cas: true },
 });
 
 export class Kms {

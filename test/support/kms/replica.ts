@@ -104,6 +104,7 @@ export class Replica {
   readonly #options: ReplicaOptions;
   #app: KmsApp | null = null;
   #child: KmsProcess | null = null;
+  #keepsWindowOpen = false;
 
   /** Starts nothing. */
   constructor(options: ReplicaOptions = {}) {
@@ -152,8 +153,9 @@ export class Replica {
     return replica;
   }
 
-  /** As `dstack kms handover`, for an hour or until its restart. A test that sets `core.handover` does this itself. */
+  /** As `dstack kms handover`, now and after each `start`. A test that sets `core.handover` does this itself. */
   async openWindow(): Promise<void> {
+    this.#keepsWindowOpen = true;
     if (this.core['handover'] === undefined) await this.call('SetHandoverWindow', { seconds: 3600 });
   }
 
@@ -163,6 +165,7 @@ export class Replica {
     await this.openWindow();
     const replica = this.sibling({ ...unattended(first?.k256_pubkey ?? '', [this.url]), ...core });
     await serving(await replica.start());
+    await replica.openWindow();
     return replica;
   }
 
@@ -215,7 +218,9 @@ export class Replica {
     await this.stop();
     const app = createRootedKms(parseKmsConfig(this.#settings, 'test configuration'), this.overrides);
     await app.start();
-    return (this.#app = app);
+    this.#app = app;
+    if (this.#keepsWindowOpen && this.isServing) await this.openWindow();
+    return app;
   }
 
   /** Writes the configuration for `dstack kms --config`. @returns its path */

@@ -69,7 +69,8 @@ export class Member extends Replica {
     // The fleet removes it: a long run must not keep thousands until the test ends.
     super({ port, overrides: { clock, evidence, timing }, endsWith: [] });
     const admin = { socket: this.path('admin.sock'), enabled: true, port: adminPort, tls: {}, auth_token: ADMIN_TOKEN };
-    this.core = { ...core, admin, onboard: { address: '127.0.0.1', port } };
+    // The replicas fetch roots unattended, and the thief need not wait for a window.
+    this.core = { ...core, handover: 'insecure-always', admin, onboard: { address: '127.0.0.1', port } };
     this.adminPort = adminPort;
   }
 

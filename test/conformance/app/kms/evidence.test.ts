@@ -11,6 +11,7 @@ import { vendorRoots } from '../../../../src/attestation/roots/vendor-roots.js';
 import { parseSnpReport } from '../../../../src/attestation/sev-snp/report.js';
 import { verifySnpReport } from '../../../../src/attestation/sev-snp/verify.js';
 import { decodeAttestation } from '../../../../src/attestation/wire/decode.js';
+import { createDevPolicy } from '../../../../src/kms/policy/kms-policy.js';
 import { type Admission, admit } from '../../../../src/kms/admission/admit.js';
 import { capture, captureJson, capturePath } from '../../../support/conformance.js';
 import { configOf, createWorkspace } from '../../../support/development-kms.js';
@@ -28,7 +29,7 @@ const { os_image_hash: AWS_IMAGE } = captureJson<{ os_image_hash: string }>('fie
 async function kmsAt(now: number, attestation: object): Promise<KmsServices> {
   const workspace = createWorkspace();
   const config = configOf(workspace, {
-    auth_api: { type: 'dev', dev: { insecure_allow_vendor_roots: true } },
+    handover: 'off',
     image: { verify: true, cache_dir: workspace.directory },
     sev_snp_key_release: 'sev_snp_tcb_requirements_file' in attestation,
     aws_nitro_tpm_key_release: true,
@@ -44,7 +45,7 @@ const trusting = (roots: object): object => ({ insecure_allow_external_trust_anc
 async function admitted({ verifier, rules }: KmsServices, evidence: Attestation, vmConfig = ''): Promise<Admission> {
   return admit(
     { verified: await verifier.verify(evidence), vmConfig, view: 'boot-time', operation: 'app_get_key' },
-    { ...rules, authorizer: unguarded(rules.authorizer) },
+    { ...rules, authorizer: unguarded(createDevPolicy('any')) },
   );
 }
 

@@ -1,20 +1,20 @@
-import { readdirSync } from 'node:fs';
 import { expect, it } from 'vitest';
 import { checkConfig } from '../../../../src/cli/config/check.js';
-import { parseKmsConfig } from '../../../../src/kms/config/kms-config.js';
+import { completedConfig } from '../../../support/kms/completed-config.js';
 import { loadConfigFile } from '../../../../src/lib/config/load-file.js';
 import { capturePath } from '../../../support/conformance.js';
 
-it.each(readdirSync(capturePath('field/config')))('config check accepts %s', async (name) => {
-  const result = await checkConfig(name.startsWith('kms') ? 'kms' : 'agent', capturePath(`field/config/${name}`), {});
-  expect(result.json).toMatchObject({ valid: true });
+const UPSTREAM = capturePath('field/config/kms-0.6.toml');
+
+it('config check names the one setting that a file of dstack 0.6 lacks', async () => {
+  await expect(checkConfig('kms', UPSTREAM, {})).rejects.toThrow(/toml: core.admin.auth_token_hash: is missing[^;]*$/);
 });
 
 it('honours the keys of dstack 0.6', () => {
-  expect(parseKmsConfig(loadConfigFile(capturePath('field/config/kms-0.6.toml')), 'kms.toml')).toMatchObject({
+  expect(completedConfig(loadConfigFile(UPSTREAM))).toMatchObject({
     nitroEnclaveKeyRelease: false,
     authApi: { timeoutMs: 60_000 },
-    handover: 'policy',
+    publicHandover: true,
     withoutEffect: [],
   });
 });
