@@ -2,20 +2,17 @@ import assert from 'node:assert/strict';
 import { readFileSync, writeFileSync } from 'node:fs';
 import { resolve } from 'node:path';
 import { readJson, type Releases } from './checkout.ts';
+import { nameDevices } from './fleet.ts';
 import { getKey, withDev, withKms } from './services.ts';
 
 /** Today's `dstack fleet` adopts a running KMS of the release, with its rotated root, and replaces it by two machines. */
 export async function tryAdoption({ release, today }: Releases): Promise<void> {
   // It renews the folder's paths and collateral.
   await withDev(release, { folder: 'fleet', options: '' }, async () => undefined);
-  // The service refuses to start on an entry that is silent about devices, and names it.
-  const policy = readJson('fleet/policy.json');
-  policy.apps['ab'.repeat(20)].allowAnyDevice = true;
-  writeFileSync('fleet/policy.json', JSON.stringify(policy));
+  nameDevices();
   const address = async (): Promise<string> => `127.0.0.1:${await today.call('freePort', 0)}`;
   const service = await address();
-  const head = `version = 1
-policy = ["policy.json"]
+  const head = `policy = ["policy.json"]
 root_ca = "kms-keys/root-ca.crt"
 machine = { simulated = true, image = "registry.example.com/kms@sha256:${'1'.repeat(64)}" }
 settings.core.auth_api.webhook.url = "http://${service}"

@@ -42,11 +42,13 @@ for (const version of versions)
   });
 
 const named = namesInChangelog(today.read('CHANGELOG.md'), JSON.parse(today.read('package.json')).version);
+/** A stored fleet is outdated under a later release, so the same fields come with another exit status. */
+const withoutStatus = (facts: readonly string[]): string[] => facts.map((fact) => fact.replace(/ \(exit \d\)/, ''));
 function keepsNames(part: string, factsOf: (recorded: readonly string[]) => string[] | Promise<string[]>): void {
   void test(`${last}, a name that is gone has its step in the changelog: ${part}`, async () => {
-    const recorded = readFacts(recordOf(last, part));
+    const recorded = withoutStatus(readFacts(recordOf(last, part)));
     assert.notEqual(recorded.length, 0);
-    const current = await factsOf(recorded);
+    const current = withoutStatus(await factsOf(recorded));
     assert.deepEqual(withoutStep(lostFacts(recorded, current), current, named), []);
   });
 }

@@ -45,6 +45,7 @@ export async function readFleet(checkout: Checkout, observer: Observer): Promise
   manifest.applications = { [resolve('project/compose.yaml')]: application };
   writeFileSync('fleet/dstack-dev.json', JSON.stringify(manifest));
 
+  nameDevices();
   await withDev(checkout, FLEET, async ({ agentSocket, agentUrl, appId, composeHash, kmsUrl, verification }) => {
     observer.value('application of the development folder', { appId, composeHash });
     for (const file of ['.sealed-env', '.encrypted-env']) {
@@ -81,6 +82,13 @@ export async function readFleet(checkout: Checkout, observer: Observer): Promise
   observer.value('audit log after retention', { whole, expired });
 }
 
+/** The changelog's step for an entry that was written by hand with neither `devices` nor `allowAnyDevice`. */
+export function nameDevices(): void {
+  const policy = readJson('fleet/policy.json');
+  policy.apps['ab'.repeat(20)].allowAnyDevice = true;
+  writeFileSync('fleet/policy.json', JSON.stringify(policy, null, 2));
+}
+
 async function readEpochs(source: string, url: string, observer: Observer): Promise<void> {
   for (const epoch of [0, 1]) {
     const answer = await getKey(url, 'app', { root_epoch: epoch }, FLEET.folder);
@@ -90,7 +98,7 @@ async function readEpochs(source: string, url: string, observer: Observer): Prom
 }
 
 /** Raises the root epoch and one app epoch of the development system that runs in `folder`. */
-export async function rotate(release: Checkout, folder: string): Promise<void> {
+async function rotate(release: Checkout, folder: string): Promise<void> {
   const policyFile = `${folder}/policy.json`;
   const policy = { ...readJson(policyFile), rootEpochs: [] };
   const config = `--config ${folder}/kms.toml`;
@@ -104,11 +112,11 @@ export async function rotate(release: Checkout, folder: string): Promise<void> {
     await save();
   }
   policy.currentRootEpoch = 1;
-  policy.apps['ab'.repeat(20)] = { composeHashes: ['ab'.repeat(32)], currentAppEpoch: 2 };
+  policy.apps['ab'.repeat(20)] = { composeHashes: ['ab'.repeat(32)], allowAnyDevice: true, currentAppEpoch: 2 };
   await save();
 }
 
-export async function backupSettings(): Promise<object> {
+async function backupSettings(): Promise<object> {
   const holder = async (name: string): Promise<object> => ({
     name,
     recipient: await identityToRecipient(readFileSync(`${name}.key`, 'utf8').trim()),
@@ -117,12 +125,7 @@ export async function backupSettings(): Promise<object> {
 }
 
 /** Restores `backup.json` to a new KMS with a `keyring_dir` in `folder`, and runs `work` with its URL. */
-export async function restore(
-  checkout: Checkout,
-  folder: string,
-  work: (url: string) => Promise<unknown>,
-  commands = checkout,
-): Promise<void> {
+async function restore(checkout: Checkout, folder: string, work: (url: string) => Promise<unknown>): Promise<void> {
   const { kms, rootEpochs } = readJson('fleet/policy.json');
   const own = { keyring_dir: resolve(folder, 'roots'), expected_root: rootEpochs[1].k256Pubkey };
   const core = { ...(await backupSettings()), ...own };
@@ -130,8 +133,8 @@ export async function restore(
     const trust = `--measurement ${kms.mrAggregated[0]} --root fleet/tdx-root.pem --collateral fleet/collateral.json`;
     // The status is 1 while a share is missing.
     for (const [at, name] of HOLDERS.entries())
-      await commands.dstack(`kms restore ${url} --backup backup.json --identity ${name}.key ${trust}`, 1 - at);
-    await commands.dstack(`kms finish ${url}`);
+      await checkout.dstack(`kms restore ${url} --backup backup.json --identity ${name}.key ${trust}`, 1 - at);
+    await checkout.dstack(`kms finish ${url}`);
     await work(url.replace('http', 'https'));
   });
 }

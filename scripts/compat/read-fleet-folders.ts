@@ -1,7 +1,6 @@
 import assert from 'node:assert/strict';
 import { existsSync, globSync, readFileSync, writeFileSync } from 'node:fs';
-import { type Checkout, readJson } from './checkout.ts';
-import { REPOSITORY } from './facts.ts';
+import { type Checkout, readJson, type Untyped } from './checkout.ts';
 import type { Observer } from './fleet.ts';
 import { APPS, PracticeFleet, withFleetPorts } from './practice-fleet.ts';
 
@@ -19,6 +18,24 @@ async function applyUnchanged(fleet: PracticeFleet, observer: Observer, status: 
   assert.deepEqual(fleet.machines(), before);
   observer.value(`${fleet.folder} after apply`, fleet.machines());
   return text.join('\n');
+}
+
+/** The machines of an earlier release keep its defaults. */
+async function hasOutdatedMachines(checkout: Checkout, folder: string): Promise<boolean> {
+  return (
+    (await checkout.call('outdatedMachines', await checkout.call('readFleetFile', `${folder}/fleet.toml`))).size > 0
+  );
+}
+
+/** The fleet must have no other problem than outdated machines. */
+async function observeStatus(observer: Observer, folder: string, isOutdated: boolean): Promise<Untyped> {
+  const status = await observer.command('fleet status', `--file ${folder}/fleet.toml`, isOutdated ? 1 : 0);
+  if (isOutdated)
+    assert.deepEqual(
+      status.problems.filter((text: string) => !text.includes('before dstack-node 0.8')),
+      [],
+    );
+  return status;
 }
 
 async function readProductionFolder(checkout: Checkout, observer: Observer, name: string): Promise<void> {
@@ -66,16 +83,17 @@ async function readReplicatedFiles(checkout: Checkout, observer: Observer): Prom
 async function readReplicatedFleet(checkout: Checkout, observer: Observer): Promise<void> {
   const fleet = new PracticeFleet('replicated', checkout);
   await fleet.running(checkout, async () => {
-    await applyUnchanged(fleet, observer, 0);
-    // Release 0.4 has no record of app epochs, so its backups must begin one.
-    if (checkout.root === REPOSITORY) assert.ok(readJson('replicated/app-epochs.json').apps[APPS.marked].highest > 0);
-    const { replicas } = await observer.command('fleet status', '--file replicated/fleet.toml');
+    const isOutdated = await hasOutdatedMachines(checkout, 'replicated');
+    await applyUnchanged(fleet, observer, isOutdated ? 4 : 0);
+    const { replicas } = await observeStatus(observer, 'replicated', isOutdated);
     for (const { release: _release, ...row } of replicas) observer.value(`status of ${row.name}`, row);
     for (const letter of ['c', 'd'])
       for (const client of ['staying-1', 'marked-1', 'marked-2'])
         observer.value(`kms-${letter} gives ${client}`, await fleet.keyOf(letter, client));
     await observer.command('policy list', '--policy replicated/policy.json');
     await observer.command('fleet backup', '--file replicated/fleet.toml');
+    // Release 0.4 has no record of app epochs, so its backups must begin one.
+    assert.ok(readJson('replicated/app-epochs.json').apps[APPS.marked].highest > 0);
 
     // Only the replica's own record now says that this version had keys that leaked.
     const policy = readJson('replicated/policy.json');
@@ -102,7 +120,7 @@ async function finishLeak(checkout: Checkout, observer: Observer): Promise<void>
     await observer.command('fleet rotate --leaked --activate', '--file leaking/fleet.toml', 4);
     await observer.command('fleet rotate --leaked --revoke', '--file leaking/fleet.toml');
     await fleet.allow('staying', 1);
-    await fleet.run('status');
+    await observeStatus(observer, 'leaking', await hasOutdatedMachines(checkout, 'leaking'));
     observer.value('after the leak, kms-d gives staying-1', await fleet.keyOf('d', 'staying-1'));
     observer.value('after the leak', fleet.machines());
   });

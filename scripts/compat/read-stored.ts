@@ -1,6 +1,6 @@
 import { execFileSync } from 'node:child_process';
 import { createHash } from 'node:crypto';
-import { existsSync, globSync, mkdtempSync, readFileSync, rmSync } from 'node:fs';
+import { existsSync, globSync, mkdtempSync, readFileSync, rmSync, writeFileSync } from 'node:fs';
 import { tmpdir } from 'node:os';
 import { join, resolve } from 'node:path';
 import { type Checkout, curl, readJson, type Untyped } from './checkout.ts';
@@ -44,27 +44,34 @@ export function inCopyOf(archive: string, work: () => Promise<void>): Promise<vo
 /** Opens a copy of the stored files. Evidence and collateral are judged at the time of the recording, so none expires. */
 export async function readStored(checkout: Checkout, archive: string): Promise<Observed> {
   const reader = new Reader(checkout);
+  const { observer } = reader;
+  // Each part is read if its first file is there, since earlier releases stored less.
+  const parts: [file: string, read: () => Promise<void>][] = [
+    ['appkeys.json', () => reader.agentFiles()],
+    ['collateral-cache', () => reader.caches()],
+    ['dev', () => reader.auditLogs()],
+    ['dev', () => reader.developmentFolder()],
+    ['rotated', () => reader.keyDirectories()],
+    ['report.json', () => readOperatorFiles(checkout, observer)],
+    ['fleet', () => readFleet(checkout, observer)],
+    ['revoked-cache', () => readRevocations(observer)],
+    ['behind-peer', () => readPeerRecords(checkout, observer)],
+    ['growing', () => readLogCompanions(checkout, observer)],
+    ['numbered', () => readPolicyRevisions(checkout, observer)],
+    ['database', () => readPolicyDatabase(checkout, observer)],
+    ['on-gcp', () => readGcpFiles(checkout, observer)],
+    ['holder', () => recoverWorkstation(checkout, observer)],
+    ['replicated', () => readFleetFolders(checkout, observer)],
+    ['unsent', () => readUnsentLeak(checkout, observer)],
+    ['outage', () => readOutage(checkout, observer)],
+    ['cloud', () => readCloudFolder(checkout, observer)],
+  ];
+  const failures: string[] = [];
   await inCopyOf(archive, async () => {
-    await reader.agentFiles();
-    await reader.caches();
-    await reader.auditLogs();
-    await reader.developmentFolder();
-    await reader.keyDirectories();
-    // Earlier releases stored none of these.
-    if (existsSync('report.json')) await readOperatorFiles(checkout, reader.observer);
-    if (existsSync('fleet')) await readFleet(checkout, reader.observer);
-    if (existsSync('revoked-cache')) await readRevocations(reader.observer);
-    if (existsSync('behind-peer')) await readPeerRecords(checkout, reader.observer);
-    if (existsSync('growing')) await readLogCompanions(checkout, reader.observer);
-    if (existsSync('numbered')) await readPolicyRevisions(checkout, reader.observer);
-    if (existsSync('database')) await readPolicyDatabase(checkout, reader.observer);
-    if (existsSync('on-gcp')) await readGcpFiles(checkout, reader.observer);
-    if (existsSync('holder')) await recoverWorkstation(checkout, reader.observer);
-    if (existsSync('replicated')) await readFleetFolders(checkout, reader.observer);
-    if (existsSync('unsent')) await readUnsentLeak(checkout, reader.observer);
-    if (existsSync('outage')) await readOutage(checkout, reader.observer);
-    if (existsSync('cloud')) await readCloudFolder(checkout, reader.observer);
+    for (const [file, read] of parts)
+      if (existsSync(file)) await read().catch((error: Error) => failures.push(`${file}: ${error.stack}`));
   });
+  if (failures.length > 0) throw new Error(failures.join('\n\n'));
   return reader.observed;
 }
 
@@ -172,7 +179,9 @@ class Reader {
       await this.#command('kms handover', '--config running-kms.json --minutes 1');
     });
     // Keys that were never committed are discarded, and the KMS can be bootstrapped.
-    await withKms(this.#checkout, { keys: 'staged', core, scheme: 'http' }, async (url) => {
+    writeFileSync('first-policy.json', JSON.stringify({ ...readJson('policy.json'), apps: {} }));
+    const first = { auth_api: { type: 'file', file: { path: resolve('first-policy.json') } } };
+    await withKms(this.#checkout, { keys: 'staged', core: first, scheme: 'http' }, async (url) => {
       this.#fields('onboard /status.json', JSON.parse(await curl(`-f ${url}/status.json`)));
       await this.#command('kms bootstrap', url);
       await this.#command('kms finish', url);

@@ -1,7 +1,7 @@
 // A fleet of the last release is upgraded by the steps under "Fleets" in CHANGELOG.md. Its old machines, its first policy
 // service and its guest run that release's programs.
 import assert from 'node:assert/strict';
-import { appendFileSync, existsSync, readFileSync, writeFileSync } from 'node:fs';
+import { appendFileSync, existsSync, globSync, readFileSync, writeFileSync } from 'node:fs';
 import { resolve } from 'node:path';
 import type { TestContext } from 'node:test';
 import { type Checkout, curl, readJson, type Releases, type Untyped } from './checkout.ts';
@@ -66,11 +66,13 @@ export async function tryFleetUpgrade(t: TestContext, { release, today }: Releas
       assert.partialDeepStrictEqual(findings, [{ code: 'PLATFORM_REFUSED', subject: APPS.marked }]);
       assert.equal(readFileSync(`${FOLDER}/policy.json`, 'utf8'), policy);
       assert.ok(!existsSync(`${FOLDER}/machines/kms-e`));
+      assert.equal(await checkByHand(today), 'failed');
+      assert.equal(await checkByHand(today, ` --without ${APPS.marked}`), 'ok');
       await today.dstack(findings[0].command.replace(/^dstack /, ''));
+      await fleet.run('status', 1);
       await keepsKeys('cd');
     });
-    await t.test('apply refuses the old image, and names the application that got an SVID and a token', async () => {
-      assert.match(await fleet.run('apply --json', 1), /machine\.image/);
+    await t.test('apply names the application that got an SVID and a token', async () => {
       writeFileSync(FILE, readFileSync(FILE, 'utf8').replace('1'.repeat(64), '2'.repeat(64)));
       assert.match(await fleet.run('apply', 4), new RegExp(`${guest} .*SVIDs, tokens[^]*Deploy kms-e`));
     });
@@ -78,6 +80,7 @@ export async function tryFleetUpgrade(t: TestContext, { release, today }: Releas
       await boot(newHost, 'ef');
       assert.deepEqual((await codesOf('apply', 4)).slice(0, 2), ['REPLACED', 'REPLACED']);
       await keepsKeys('cdef');
+      assert.equal(await checkByHand(today), 'ok');
     });
     await t.test('the old replicas are retired', async () => {
       writeFileSync(FILE, readFileSync(FILE, 'utf8').replace(replicaTable('c') + replicaTable('d'), ''));
@@ -99,6 +102,17 @@ export async function tryFleetUpgrade(t: TestContext, { release, today }: Releas
     await withPolicyService(release, beforeTheService);
     await withPolicyService(today, replace);
   }).finally(() => Promise.all([oldHost.close(), newHost.close()]));
+}
+
+/** What `dstack kms check` says of the applications in the saved log of kms-c, under that machine's edited settings. */
+async function checkByHand(today: Checkout, options = ''): Promise<string> {
+  const [old = ''] = globSync(`${FOLDER}/disks/kms-c/*/kms.toml`);
+  const { core, ...rest } = await today.call('loadConfigFile', old);
+  const { profile: _profile, accept: _accept, gcp_tdx_key_release: _gate, ...kept } = core;
+  writeFileSync('by-hand.json', JSON.stringify({ ...rest, core: { ...kept, cert_dir: resolve('by-hand') } }));
+  const command = `kms check --config by-hand.json --audit-log ${FOLDER}/audit/kms-c --json${options}`;
+  const { checks } = JSON.parse(await today.dstack(command, [0, 1]));
+  return checks.find(({ subject }: Untyped) => subject === 'served applications').status;
 }
 
 const hostOf = async (checkout: Checkout): Promise<Untyped> =>

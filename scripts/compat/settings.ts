@@ -6,7 +6,14 @@ import type { Checkout, Untyped } from './checkout.ts';
 
 const SERVICES = ['kms', 'agent', 'verifier'];
 
-/** Those of `facts` that hold, found by giving each setting to the parser of its service. */
+const POLICY = { type: 'webhook', webhook: { url: 'http://127.0.0.1:8000' } };
+/** A KMS needs a policy, and a way to hand its root over. Each setting is tried beside either way. */
+const KMS_BASES = [
+  { core: { auth_api: POLICY, admin: { auth_token_hash: '0'.repeat(64) } } },
+  { core: { auth_api: POLICY, handover: 'insecure-always' } },
+];
+
+/** Those of `facts` that hold. A key must be in its service's schema, and a value is given to that service's parser. */
 export async function holdingSettings(checkout: Checkout, facts: readonly string[]): Promise<string[]> {
   const parseVerifierConfig = await checkout.load('parseVerifierConfig');
   const parsers: Untyped = {
@@ -14,19 +21,24 @@ export async function holdingSettings(checkout: Checkout, facts: readonly string
     agent: await checkout.load('parseAgentConfig'),
     verifier: (value: unknown, file: string) => parseVerifierConfig({ value, files: [file] }),
   };
+  const merge = await checkout.load('mergeDocuments');
+  const declared = new Set(await declaredSettings(checkout));
   const holds = (fact: string): boolean => {
     const [, service = '', key = '', verb, json = '0'] =
       /^(\w+) (\S+) (exists|accepts|defaults to)(?: (.+))?$/.exec(fact) ?? [];
+    if (verb === 'exists') return declared.has(fact);
     const document = key
       .split('.')
       .reduceRight((inner, part) => (part === '[]' ? [inner] : { [part]: inner }), JSON.parse(json));
-    const parse = parsers[service];
-    try {
-      const parsed = parse(document, 'settings');
-      return verb !== 'defaults to' || isDeepStrictEqual(parsed, parse({}, 'settings'));
-    } catch (error) {
-      return verb === 'exists' && !/unrecognized key|unknown key/i.test(String(error));
-    }
+    return (service === 'kms' ? KMS_BASES : [{}]).some((base) => {
+      const parse = (more: object): unknown => parsers[service](merge(base, more), 'settings');
+      try {
+        const parsed = parse(document);
+        return verb !== 'defaults to' || isDeepStrictEqual(parsed, parse({}));
+      } catch {
+        return false;
+      }
+    });
   };
   const controls = [
     ...SERVICES.map((service) => `${service} absent exists`),
@@ -39,6 +51,10 @@ export async function holdingSettings(checkout: Checkout, facts: readonly string
 
 /** Every key of the services' schemas, with its default, its words and its bounds. */
 export async function recordSettings(release: Checkout): Promise<string[]> {
+  return holdingSettings(release, await declaredSettings(release));
+}
+
+async function declaredSettings(release: Checkout): Promise<string[]> {
   // The modules do not export their schemas.
   const hooks = registerHooks({
     load(url, context, next) {
@@ -54,7 +70,7 @@ export async function recordSettings(release: Checkout): Promise<string[]> {
     candidates.push(...candidatesOf([], described).map((fact) => `${service} ${fact}`));
   }
   hooks.deregister();
-  return holdingSettings(release, candidates);
+  return candidates;
 }
 
 function candidatesOf(path: readonly string[], schema: Untyped): string[] {

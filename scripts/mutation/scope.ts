@@ -121,6 +121,10 @@ export const SCORED_AREAS: Readonly<Record<string, Area>> = {
     sources: ['src/verifier/handlers/verifier.ts'],
     tests: ['test/app/verifier/{upstream-verify,verify}.test.ts'],
   },
+  replacement: {
+    sources: ['src/cli/kms/check/{lockouts,past-releases}.ts', 'src/cli/shared/fleet-file/migration.ts'],
+    tests: ['test/cli/kms/lockouts.test.ts', 'test/cli/shared/fleet-file/migration.test.ts'],
+  },
   'time and older collateral': {
     sources: ['src/verifier/collateral/{newest-*,verification-clock,certificate-validity}.ts'],
     tests: [

@@ -7,7 +7,7 @@ export const page: Page = {
   path: 'docs/reference/fleet-file.md',
   parts: settingsParts(fleetSchema, {
     tables: {
-      top: { keys: ['version', 'policy', 'root_ca', 'settings'] },
+      top: { keys: ['policy', 'root_ca', 'settings'] },
       replicas: { keys: ['replica'] },
       machine: { keys: ['machine'] },
     },

@@ -129,7 +129,7 @@ const PARTS: Readonly<Record<string, readonly Row[]>> = {
     },
     {
       codes: ['OUTDATED'],
-      text: "`fleet.toml` has changed since a machine was described, or the machine's release is too old for a rotation.",
+      text: '`fleet.toml` has changed since a machine was described, or the machine is from before dstack-node 0.8.',
     },
     {
       codes: ['REPLACED'],
@@ -196,10 +196,6 @@ const PARTS: Readonly<Record<string, readonly Row[]>> = {
       text: "The file has dropped a CA that a present or retired machine pins, or has a first pin. That machine's disk has the root, and still trusts the old CAs. [Change the pins](docs/guides/policy-service-operations.md#change-the-pins) says when you need a new root.",
     },
     {
-      codes: ['GCP_OPEN'],
-      text: 'Replicas serve machines in every project on GCP. Google, and perhaps its customers, can get the keys of applications whose entries do not exclude GCP. [Close the gate](docs/releases/0.6.md#close-the-gate-for-gcp).',
-    },
-    {
       codes: ['PEER_SILENT'],
       text: 'A replica gets no epochs from a peer that serves, so it would miss a rollback that only the peer knows of.',
     },
@@ -254,6 +250,14 @@ const PARTS: Readonly<Record<string, readonly Row[]>> = {
     {
       codes: ['NO_ADMIN_PORT', 'LOG_NOT_SAVED', 'ROOT_NOT_FETCHED'],
       text: 'A replica has no usable admin port, its audit log cannot be saved, or it cannot fetch a root.',
+    },
+    {
+      codes: ['PLATFORM_REFUSED'],
+      text: 'The audit logs show an application on a platform, or in a Google Cloud project, that the new replicas would refuse. The subject is its id. Allow that if the machine is yours, or give `--without <application id>`.',
+    },
+    {
+      codes: ['PROOF_NEEDED'],
+      text: 'The audit logs show applications that got SVIDs, tokens, earlier keys or keys by direct calls, for which the new replicas demand [a proof](CHANGELOG.md#keys-need-a-proof). The command goes on.',
     },
     {
       codes: ['NEW_ROOT_LOST', 'TOKEN_KEYS_NOT_PUBLISHED', 'STEP_FAILED'],

@@ -36,7 +36,7 @@ it('leaves the meaning of --policy and --copy alone, and gives a service no defa
 });
 
 it.each([
-  ['version = 2', 'names no policy'],
+  ['[machine]', 'names no policy'],
   ['policy = 3', 'fleet.toml: policy'],
   ['policy = [', 'not valid TOML'],
 ])('stops at a fleet.toml with `%s`', async (text, reason) => {

@@ -6,6 +6,8 @@ import { sha256 } from '../../lib/crypto/sha256.js';
 import { hex } from '../../lib/encoding/hex.js';
 import { portOf } from '../shared/fleet-file/fleet-schema.js';
 import type { Machine } from '../fleet/folder/machines.js';
+import { isOfEarlierRelease } from '../fleet/machines/machines.js';
+import { withoutRemovedSettings } from '../shared/fleet-file/migration.js';
 import { CONFIG_FOLDER } from '../fleet/machines/machine-files.js';
 import { COPIED_FILES, simulatedIn, storedIn, withPaths } from '../shared/fleet-file/machine-settings.js';
 import { tableOf } from '../../lib/compose/tree.js';
@@ -60,14 +62,17 @@ export class PracticeHost {
   }
 
   /** As on a real host, an edited file gives another measurement, and does not open the earlier disk. */
-  #prepareDisk({ name, folder }: Machine, port: number, adminPort: number): string {
+  #prepareDisk(machine: Machine, port: number, adminPort: number): string {
+    const { name, folder } = machine;
     const measured = readFileSync(join(folder, APP_COMPOSE), 'utf8');
     const appId = firstAppId(hex(sha256(measured)));
     const disk = join(this.disksOf(name), appId.slice(0, 8));
     mkdirSync(disk, { recursive: true, mode: 0o700 });
     const configs = tableOf(composeInside(measured)?.document['configs']);
     const contentOf = (file: string): string => String(tableOf(configs[file])['content']).split('$$').join('$');
-    const settings = withPaths(parse(contentOf('kms.toml')), Object.keys(COPIED_FILES), (path, key) => {
+    const written = contentOf('kms.toml');
+    const text = isOfEarlierRelease(machine) ? withoutRemovedSettings(written, parse(written)) : written;
+    const settings = withPaths(parse(text), Object.keys(COPIED_FILES), (path, key) => {
       const file = String(COPIED_FILES[key]);
       if (path !== `${CONFIG_FOLDER}/${file}`) return path;
       writeFileSync(join(disk, file), contentOf(file));

@@ -32,6 +32,7 @@ import {
   registrationStep,
 } from './policy/policy-steps.js';
 import { answersOnAdminPort, type Replica, serves } from './state/replicas.js';
+import { demandNoLockout } from './machines/replacement.js';
 import { retireUnlisted } from './machines/retire.js';
 import { refused, type Run, warn } from './run.js';
 import { adoptRoots, rootOf, trustRootInSetup } from './state/trusted-roots.js';
@@ -55,6 +56,7 @@ export async function apply(run: Run): Promise<readonly string[]> {
   if (wasMadeHere && trustedRoots(fleet).length === 1) await changePolicy(run, registrationStep(fleet, 0, firstRoot));
   await adoptMachines(run);
   await updateAdminAddresses(fleet);
+  await demandNoLockout(run);
   await describeAndList(run, fleet.replicas);
   const beforeJoins = await demand(run, ['identity']);
   await spreadRoots(run, beforeJoins.replicas, [...beforeJoins.replicas, ...beforeJoins.leaving]);
@@ -104,6 +106,7 @@ async function makeFirstRoot(run: Run): Promise<Root> {
       `no second root is made, since the policy or the machines show that a KMS exists. ${ADOPT}.`,
       'If the policy only lists the machine of an earlier attempt that made no root keys, have the host delete that VM, and remove its measurement with `dstack policy revoke-kms`.',
     );
+  await demandNoApplication(fleet);
   const { picture, replica } = await describeFirstMachine(run);
   if (replica.state === 'down') await demandDeployed(run, picture, [replica]);
   const isInSetup = replica.state === 'onboarding';
@@ -138,6 +141,15 @@ async function hasSignsOfKms(fleet: FleetFile): Promise<boolean> {
   if ((await policiesOf(fleet)).some(({ general }) => general?.rootEpochs.length !== 0)) return true;
   const ownMeasurements = machines.flatMap(measurementsOf);
   return (await allowedKmsMeasurements(fleet)).some((listed) => !ownMeasurements.includes(listed));
+}
+
+/** The first machine would refuse to make a root then, so the operator is told before it is deployed. */
+async function demandNoApplication(fleet: FleetFile): Promise<void> {
+  if (readMachines(fleet).length === 0 && (await policiesOf(fleet)).some(({ apps }) => apps?.size))
+    throw refused(
+      `no root is made, since the policy has an application, to which a second root would give other keys. ${ADOPT}.`,
+      'If there never was a root, take the applications out of the policy, and allow them once this command has made one.',
+    );
 }
 
 /**

@@ -10,6 +10,7 @@ import { backUp } from './backup/backup.js';
 import { about, type Finding, finding, linesOf, PersonMustAct, Stopped } from './finding.js';
 import { type FleetFile, readFleetFile } from '../shared/fleet-file/fleet-file.js';
 import { readMachines } from './folder/machines.js';
+import { rewriteFleetFile } from '../shared/fleet-folder/named-files.js';
 import { lockFile } from '../shared/fleet-folder/paths.js';
 import { judge } from './judge/judge.js';
 import { withoutEffectsOfPolicyFailure } from './judge/effects.js';
@@ -41,7 +42,10 @@ export interface RotateOptions extends FleetOptions {
 type Procedure = (run: Run) => Promise<readonly string[]>;
 
 export async function statusFleet(options: FleetOptions, say: Run['say']): Promise<CommandResult> {
-  return status(runOf(options, say));
+  const run = runOf(options, say);
+  if (run.fleet.migration !== null)
+    run.say(`Note: ${run.fleet.path} still has \`version\`. Any other fleet command migrates it.`);
+  return status(run);
 }
 
 export function applyFleet(options: FleetOptions, say: Run['say']): Promise<CommandResult> {
@@ -78,16 +82,18 @@ function unlessLeakIsOpen(procedure: Procedure): Procedure {
   };
 }
 
-/** Reads fleet.toml, and sorts the values of --without into names of replicas and measurements of other KMSs. */
+/** Reads fleet.toml, and sorts the values of --without into names of replicas, measurements of other KMSs and application ids. */
 function runOf({ file, without: withoutValues }: FleetOptions, say: Run['say']): Run {
   const isMeasurement = (text: string): boolean => /^[0-9a-f]{64}$/.test(text);
-  const without = withoutValues.filter((name) => !isMeasurement(name));
   const fleet = readFleetFile(file);
   const names = new Set([...fleet.replicas, ...readMachines(fleet)].map(({ name }) => name));
+  const isAppId = (text: string): boolean => /^[0-9a-f]{40}$/.test(text) && !names.has(text);
+  const without = withoutValues.filter((text) => !isMeasurement(text) && !isAppId(text));
   const run: Run = {
     fleet,
     without,
     otherKmss: withoutValues.filter(isMeasurement),
+    withoutApps: withoutValues.filter(isAppId),
     say: (line) => say(printable(line)),
   };
   // An unknown name is no error, since an earlier run of the same command may have retired that replica.
@@ -107,6 +113,7 @@ async function runLocked(options: FleetOptions, say: Run['say'], procedure: Proc
   const leftOut = run.without.map((name) => `${name} was left out. It was neither checked nor changed.`);
   try {
     checkFleetFile(run);
+    await saveMigration(run);
     const text = [...(await procedure(run)), ...leftOut];
     return { text, json: { done: true, text, findings: warnings } };
   } catch (thrown) {
@@ -127,6 +134,13 @@ function checkFleetFile(run: Run): void {
     if (found.code === 'OLD_FLEET_FILE') throw new Stopped('REFUSED', [found]);
     warn(run, { ...found, text: `${found.text}.` });
   }
+}
+
+async function saveMigration({ fleet: { path, migration }, say }: Run): Promise<void> {
+  if (migration === null) return;
+  await rewriteFleetFile(path, migration.text);
+  say(`Migrated ${path}. No file of a machine has changed.`);
+  for (const change of migration.changes) say(`  ${change}`);
 }
 
 function lockFolder(fleet: FleetFile): ReturnType<typeof lockIfPossible> {

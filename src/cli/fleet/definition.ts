@@ -54,7 +54,7 @@ function subcommand(name: 'status' | 'apply' | 'backup' | 'rotate', description:
     .option('-f, --file <file>', 'the description of the fleet', 'fleet.toml')
     .option(
       '--without <name>',
-      'go on without a replica that is down or lost. With a measurement in place of a name, go on although the policy allows that KMS, which is not of this fleet; may be repeated',
+      'go on without a replica that is down or lost. With a measurement in place of a name, go on although the policy allows that KMS, which is not of this fleet. With an application id, go on although new replicas refuse a platform of it; may be repeated',
       several,
       [],
     )

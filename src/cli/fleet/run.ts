@@ -10,6 +10,8 @@ export interface Run {
   readonly without: readonly string[];
   /** Measurements of the KMSs that the policy allows outside this fleet, as the operator has acknowledged them. */
   readonly otherKmss?: readonly string[];
+  /** Ids of the applications that new replicas may refuse where they have been served. */
+  readonly withoutApps?: readonly string[];
   /** Announces a step before it is taken. */
   readonly say: (line: string) => void;
   /** Collects the findings that do not stop the command, for its result. */

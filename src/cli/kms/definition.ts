@@ -1,11 +1,12 @@
 import { Command } from 'commander';
-import { logLevelOption } from '../option-values.js';
+import { logLevelOption, several } from '../option-values.js';
 import { printOnTerminal } from '../terminal-io.js';
 import { acknowledgeCommand, EXIT_STATUS, kmsAdminCommands } from './admin-definition.js';
 import { backupCommand, restoreCommand, verifyBackupCommand } from './backup/definition.js';
 import type { IssuerOptions } from './issuer.js';
 import { limitKmsHeap } from '../../daemon/heap-limits.js';
 import { startsQuickly } from '../../lib/config/quick-start.js';
+import type { PastOptions } from './check/served-applications.js';
 
 export function kmsCommand(): Command {
   const command = new Command('kms')
@@ -67,11 +68,18 @@ function checkCommand(): Command {
   return new Command('check')
     .description('try what a KMS needs to become ready, and name what was not tried. Changes nothing')
     .option('-c, --config <file>', 'as for `dstack kms`')
+    .option('--audit-log <folder>', 'the saved log of a KMS that this one replaces; may be repeated', several, [])
+    .option(
+      '--without <app id>',
+      'an application in the logs whose platform may be refused; may be repeated',
+      several,
+      [],
+    )
     .option('--json', 'print the result as JSON', false)
     .addHelpText('after', '\nExit status: 0 no failure in what was tried, 1 a failure, 2 unreadable or used wrongly.')
-    .action(async ({ config, json }: { config?: string; json: boolean }) => {
+    .action(async ({ config, json, ...past }: { config?: string; json: boolean } & PastOptions) => {
       const { checkKms } = await import('./check/command.js');
-      await printOnTerminal(json, () => checkKms(config ?? null, process.env));
+      await printOnTerminal(json, () => checkKms(config ?? null, process.env, past));
       (await import('./check/cache.js')).leaveStalledDisks();
     });
 }

@@ -106,14 +106,10 @@ export function markLeaked(policy: PolicyDocument, appId: string, to?: number, s
   policy.set([...path, 'leak'], { appEpoch: epoch - 1, composeHashes: [...new Set(versions)] });
 }
 
-/**
- * Revokes the versions that had keys of a leaked root.
- * @param mayBar false while a reader may be of dstack-node 0.5, which knows no list of them
- */
-export function revokeLeakedVersions(policy: PolicyDocument, versions: readonly string[], mayBar: boolean): void {
+/** Revokes the versions that had keys of a leaked root, and lists them so that no editor allows one again. */
+export function revokeLeakedVersions(policy: PolicyDocument, versions: readonly string[]): void {
   const leaked = new Set(versions);
   for (const entry of policy.apps()) policy.removeAll([...entry, 'composeHashes'], leaked);
-  if (!mayBar) return;
   const barred = partOf(policy, 'general').leakedComposeHashes;
   // A hash of another length never matched, and would spoil the list.
   const all = new Set([...barred, ...versions.filter((hash) => /^[0-9a-f]{64}$/.test(hash))]);

@@ -165,7 +165,7 @@ it('adopts a rotated fleet by its CA certificate, and replaces its root with one
   const [portA, portB] = [operator.portOf('a'), operator.portOf('b')];
   for (const name of ['roots', 'secrets', 'audit']) rmSync(path(name), { recursive: true });
   renameSync(path('machines'), path('by-hand'));
-  operator.edit('version = 2', 'version = 2\nroot_ca = "kms-ca.pem"');
+  operator.edit('[machine]', 'root_ca = "kms-ca.pem"\n[machine]');
   operator.edit(/^admin = .*/gm, '$&\nadopted = true');
   // The url of b is mistyped, and leads to a. No record of it may remain, whose retirement would revoke a.
   const [correct, policy] = [readFileSync(path('fleet.toml')), operator.policy];

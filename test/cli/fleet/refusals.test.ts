@@ -197,7 +197,7 @@ describe('rotate', () => {
     [{ revoke: true }, '--revoke needs --leaked'],
   ])('refuses %j alone', (options, text) =>
     refuses(
-      rotateFleet({ file: writeFleet('version = 1'), without: [], ...options }, () => undefined),
+      rotateFleet({ file: writeFleet(''), without: [], ...options }, () => undefined),
       text,
       'USAGE',
     ),

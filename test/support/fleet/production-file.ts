@@ -7,7 +7,7 @@ import { OS_IMAGES } from '../machine/os-images.js';
 
 export const PROVIDER = 'ab'.repeat(32);
 
-export const PRODUCTION_FLEET = `version = 2
+export const PRODUCTION_FLEET = `# The KMS of example.com.
 policy = ["policy.json"]
 
 [machine]

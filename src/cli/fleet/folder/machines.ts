@@ -27,6 +27,7 @@ const recordSchema = z.object({
   expectedRoot: z.string().nullable(),
   /** The values of fleet.toml from which it was described, as JSON by their dotted keys. */
   inputs: z.record(z.string(), z.string()).transform(withLfInputs),
+  hasSafeDefaults: z.literal(true).optional(),
   logEnds: z.record(z.string(), z.int()).optional(),
 });
 
@@ -41,6 +42,8 @@ export interface Description {
   /** The public k256 key of the root that it pins; null for the first machine, and for an adopted one. */
   readonly expectedRoot: string | null;
   readonly inputs: Readonly<Record<string, string>>;
+  /** Missing for an adopted machine, and for one that was described from a fleet.toml with `version`. */
+  readonly hasSafeDefaults?: true | undefined;
 }
 
 /** A machine that has a folder in machines/ or retired/. */

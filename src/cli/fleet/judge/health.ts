@@ -3,7 +3,7 @@ import { sharedSettings } from '../../../kms/replicas/shared-settings.js';
 import { APPLY, type Finding, finding } from '../finding.js';
 import type { FleetFile } from '../../shared/fleet-file/fleet-file.js';
 import type { Machine } from '../folder/machines.js';
-import { measurementsOf } from '../machines/machines.js';
+import { isOfEarlierRelease, measurementsOf } from '../machines/machines.js';
 import { commandDuring } from '../leak/open-leak.js';
 import type { Picture, PolicyFile } from '../state/picture.js';
 import {
@@ -29,7 +29,8 @@ export function* healthFindings(picture: Picture, replica: Serving): Iterable<Fi
   }
   yield* readinessFindings(picture, replica);
   for (const reported of replica.port.findings) yield* relayedFindings(picture, replica, reported);
-  const settings = settingsDifferingFromFile(fleet, replica);
+  // The defaults of an earlier release always differ, and OUTDATED says so.
+  const settings = isOfEarlierRelease(replica) ? [] : settingsDifferingFromFile(fleet, replica);
   if (settings.length > 0)
     yield finding(
       'OTHER_SETTINGS',

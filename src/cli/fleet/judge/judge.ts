@@ -8,7 +8,6 @@ import { fleetFileFindings } from './fleet-file.js';
 import { leakRecordFindings } from './leak-records.js';
 import { machineFindings } from './machines.js';
 import { pinFindings } from './pins.js';
-import { platformFindings } from './platforms.js';
 import { policyFindings } from './policy.js';
 import { revisionFindings } from './revisions.js';
 import { rootFindings } from './roots.js';
@@ -27,7 +26,6 @@ export function judge(picture: Picture): readonly Finding[] {
     applicationFindings,
     upkeepFindings,
     diskFindings,
-    platformFindings,
     accessFindings,
     pinFindings,
   ];

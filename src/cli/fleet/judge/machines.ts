@@ -242,7 +242,9 @@ export function* outdatedFindings(fleet: FleetFile, outdated: Picture['outdated'
     yield finding(
       hasSuccessors ? 'REPLACED' : 'OUTDATED',
       name,
-      `${name}: the fleet file now has another ${changedKeys.join(', ')} for it, but a machine cannot change once it is in the fleet`,
+      changedKeys.length === 0
+        ? `${name}: it was described before dstack-node 0.8 and keeps the defaults of its release, since a machine cannot change. Set machine.image to an image of this release`
+        : `${name}: the fleet file now has another ${changedKeys.join(', ')} for it, but a machine cannot change once it is in the fleet`,
       command,
     );
 }

@@ -111,7 +111,6 @@ export async function revokeAfterLeak(run: Run): Promise<readonly string[]> {
 
 /** Revokes these versions, and those of earlier leaks. */
 async function revokeVersions(run: Run, versions: readonly string[]): Promise<void> {
-  const { version } = run.fleet;
   const past = await readPast(run.fleet.policyFiles);
   const all = [...recordsOf(run.fleet).leakedVersions, ...(past?.leakedVersions ?? []), ...versions];
   return changePolicy(run, {
@@ -119,13 +118,7 @@ async function revokeVersions(run: Run, versions: readonly string[]): Promise<vo
     subject: '',
     order: 'revoke every version that had the leaked keys',
     onChain: [],
-    edit(policy) {
-      // A list of the leaked versions in the policy stops editors from allowing one again. A policy service of
-      // dstack-node 0.5 refuses that list, so it is written only if fleet.toml's `version` or the policy's revision
-      // shows a later release.
-      const canHaveList = version > 1 || policy.number > 0;
-      revokeLeakedVersions(policy, all, canHaveList);
-    },
+    edit: (policy) => revokeLeakedVersions(policy, all),
   });
 }
 

@@ -85,7 +85,7 @@ function configFiles(fleet: FleetFile, entry: ReplicaEntry, facts: MachineFacts)
     simulator: fleet.isSimulated ? fleet.directory : null,
   };
   // This only checks the settings, while their paths are still those of the workstation.
-  parseKmsConfig(machineSettings(fleet.settings, place, fleet.version), 'its kms.toml');
+  parseKmsConfig(machineSettings(fleet.settings, place), 'its kms.toml');
   const files: Record<string, string> = {};
   const settingsWithGuestPaths = withPaths(fleet.settings, Object.keys(COPIED_FILES), (path, key) => {
     files[String(COPIED_FILES[key])] = readCopied(path);
@@ -93,7 +93,7 @@ function configFiles(fleet: FleetFile, entry: ReplicaEntry, facts: MachineFacts)
   });
   if (entry.shape.extra_ca !== undefined)
     files[EXTRA_CA] = certificatesIn(namedPath(fleet.directory, entry.shape.extra_ca));
-  return { 'kms.toml': toToml(machineSettings(settingsWithGuestPaths, place, fleet.version)), ...files };
+  return { 'kms.toml': toToml(machineSettings(settingsWithGuestPaths, place)), ...files };
 }
 
 /** Takes only the certificates from a PEM file. The file may hold a private key too, which must not reach the host. */

@@ -21,6 +21,7 @@ import { imageName, namedFileExists, namedPath } from '../../shared/fleet-folder
 import { machineFolder } from '../../shared/fleet-folder/paths.js';
 import { machineFiles, readCopied } from './machine-files.js';
 import { COPIED_FILES, type MachineFacts, withPaths } from '../../shared/fleet-file/machine-settings.js';
+import { migratedInputs } from '../../shared/fleet-file/migration.js';
 import { canPinProvider, type Measured, measureReal, measureSimulated } from './measure-machine.js';
 
 /**
@@ -32,6 +33,23 @@ export const measurementsOf = (machine: Pick<Machine, 'measurement' | 'secondMea
 
 export const tokenGenerationOf = ({ inputs }: Machine): number => Number(inputs['machine.token_generation'] ?? 1);
 
+/** True if it was described from a fleet.toml with `version`, and so has the defaults from before dstack-node 0.8. */
+export const isOfEarlierRelease = ({ isAdopted, hasSafeDefaults }: Machine): boolean => !isAdopted && !hasSafeDefaults;
+
+/** The values from which a machine was described, under the keys that fleet.toml has today. */
+export const comparableInputs = (machine: Machine): Machine['inputs'] =>
+  isOfEarlierRelease(machine) ? migratedInputs(machine.inputs) : machine.inputs;
+
+/** True if a machine that is described now could serve other applications than this one. */
+export function hasOtherSettings(fleet: FleetFile, machine: Machine): boolean {
+  const changed = differingKeys(machine.inputs, inputsOf(fleet, { shape: {} }));
+  return isOfEarlierRelease(machine) || changed.some((key) => key.startsWith('settings.'));
+}
+
+function differingKeys(before: Machine['inputs'], now: Machine['inputs']): string[] {
+  return Object.keys({ ...before, ...now }).filter((key) => before[key] !== now[key]);
+}
+
 /** Writes a new machine's files, and computes its measurement from them. @throws CommandError */
 export function describeMachine(fleet: FleetFile, entry: ReplicaEntry, facts: MachineFacts): Promise<Machine> {
   return createMachineFolder(fleet, entry, async (draft) => {
@@ -39,7 +57,14 @@ export function describeMachine(fleet: FleetFile, entry: ReplicaEntry, facts: Ma
     await draft.write(EXPECT, expectFileText(fleet, entry, appId, measured));
     const { composeHash: _composeHash, ...measurements } = measured;
     const { tokenHash, expectedRoot } = facts;
-    return { isAdopted: false, ...measurements, tokenHash, expectedRoot, inputs: inputsOf(fleet, entry) };
+    return {
+      isAdopted: false,
+      ...measurements,
+      tokenHash,
+      expectedRoot,
+      inputs: inputsOf(fleet, entry),
+      hasSafeDefaults: true,
+    };
   });
 }
 
@@ -76,7 +101,7 @@ function expectFileText(fleet: FleetFile, { shape }: ReplicaEntry, appId: string
     composeHashes: [measured.composeHash],
     osImages: [measured.osImage],
     mrAggregated: measurementsOf(measured),
-    ...(fleet.version === 1 ? {} : { platforms: [platformOfShape(shape, fleet.isSimulated)] }),
+    platforms: [platformOfShape(shape, fleet.isSimulated)],
     strict: true,
   });
 }
@@ -124,18 +149,22 @@ export function outdatedBy(fleet: FleetFile, entry: ReplicaEntry, machine: Machi
   const moved = (['url', 'admin'] as const).filter((key) => entry[key] !== machine[key]);
   if (entry.isAdopted !== machine.isAdopted) return [...moved, 'adopted'];
   if (machine.isAdopted) return moved;
-  const before = machine.inputs;
-  const now = inputsOf(fleet, entry);
-  return [...moved, ...Object.keys({ ...before, ...now }).filter((key) => before[key] !== now[key])];
+  return [...moved, ...differingKeys(comparableInputs(machine), inputsOf(fleet, entry))];
 }
 
-/** For each outdated machine, by its name, the keys of fleet.toml that have changed since it was described. */
+/**
+ * For each outdated machine, by its name, the keys of fleet.toml that have changed since it was described. A machine of
+ * an earlier release is outdated even if none has.
+ */
 export function outdatedMachines(fleet: FleetFile): ReadonlyMap<string, readonly string[]> {
-  const changes = readMachines(fleet).map((machine) => {
+  const outdated = new Map<string, readonly string[]>();
+  for (const machine of readMachines(fleet)) {
     const entry = fleet.replicas.find(({ name }) => name === machine.name);
-    return [machine.name, entry === undefined ? [] : outdatedBy(fleet, entry, machine)] as const;
-  });
-  return new Map(changes.filter(([, keys]) => keys.length > 0));
+    if (entry === undefined) continue;
+    const keys = outdatedBy(fleet, entry, machine);
+    if (keys.length > 0 || isOfEarlierRelease(machine)) outdated.set(machine.name, keys);
+  }
+  return outdated;
 }
 
 /** Returns a warning if the machine's host could boot a copy of it with a key provider of the host's own. */
@@ -153,8 +182,8 @@ export function unpinnedProviderWarning({ isSimulated }: FleetFile, machine: Mac
  * and the OS image by its name, so that the fleet's folder can be moved.
  */
 export function inputsOf(
-  { version, directory, settings, isSimulated }: FleetFile,
-  { shape }: ReplicaEntry,
+  { directory, settings, isSimulated }: FleetFile,
+  { shape }: Pick<ReplicaEntry, 'shape'>,
 ): Record<string, string> {
   const contentHash = (file: string): string => {
     const path = namedPath(directory, file);
@@ -162,8 +191,7 @@ export function inputsOf(
   };
   // The size of the disk is not measured, and a host can enlarge it.
   const { disk: _size, token_generation: generation = 1, ...measured } = shape;
-  // `version` and `token_generation` are left out while they are 1. Older records lack these keys, and must still
-  // compare as equal.
+  // `token_generation` is left out while it is 1. Older records lack that key, and must still compare as equal.
   const machine = {
     ...measured,
     ...(generation === 1 ? {} : { token_generation: generation }),
@@ -172,7 +200,6 @@ export function inputsOf(
   const withHashes = withPaths(machine, ['vm_config', 'extra_ca'], contentHash);
   const withImageName = withPaths(withHashes, ['os_image'], (path) => imageName(path));
   const leaves = [
-    ...(version === 1 ? [] : leavesOf(version, 'version')),
     ...leavesOf(withImageName, 'machine'),
     ...leavesOf(withPaths(settings, Object.keys(COPIED_FILES), contentHash), 'settings'),
   ];

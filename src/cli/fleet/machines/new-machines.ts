@@ -13,11 +13,11 @@ import { newestServed, trustedRoots } from '../../shared/fleet-folder/roots.js';
 import { judge } from '../judge/judge.js';
 import { diskSize } from './machine-files.js';
 import { describeMachine, measurementsOf, outdatedMachines, unpinnedProviderWarning } from './machines.js';
-import { demandNewEnoughImage, settingsTooNewFor05 } from '../older/release-0.5.js';
+import { demandNewImage } from './replacement.js';
 import { isReplacingRoot } from '../leak/open-leak.js';
 import { allowKmsStep, changePolicy, instructions, policiesOf } from '../policy/policy-steps.js';
 import { observe, type Picture } from '../state/picture.js';
-import { demandGcpGateDecided, demandPlatformAllowed, firstKmsPlatforms } from './platforms.js';
+import { demandPlatformAllowed, firstKmsPlatforms } from './platforms.js';
 import { policyOptions } from '../../shared/fleet-file/policy-places.js';
 import type { NotServing } from '../state/replicas.js';
 import { pollUntil, refused, type Run } from '../run.js';
@@ -71,8 +71,8 @@ async function demandCurrentRootVerified(fleet: FleetFile): Promise<void> {
 async function describeNewMachine(run: Run, entry: ReplicaEntry, batch: Batch): Promise<Machine> {
   const { fleet, say } = run;
   demandFreeAddresses(fleet, entry);
-  demandGcpGateDecided(fleet);
-  await demandNewEnoughImage(run, entry);
+  if (fleet.unfitForNewMachines !== null) throw fleet.unfitForNewMachines;
+  demandNewImage(fleet, entry);
   say(`Writing the deployment files of ${entry.name}, and computing its measurement.`);
   const machine = await describeWithToken(run, entry, batch);
   for (const text of warningsAbout(fleet, entry, machine)) say(`Warning: ${text}`);
@@ -172,7 +172,7 @@ async function addToPolicy(run: Run, machine: Machine): Promise<void> {
   const step = allowKmsStep(machine);
   const edit = (policy: PolicyDocument): void => {
     const platforms = firstKmsPlatforms(fleet, machine, policy);
-    if (needsFirstRevision(fleet, machine, policy)) policy.set(['revision'], 1);
+    if (needsFirstRevision(machine, policy)) policy.set(['revision'], 1);
     step.edit(policy);
     if (platforms !== null) policy.set(['kms', 'platforms'], platforms);
   };
@@ -180,7 +180,7 @@ async function addToPolicy(run: Run, machine: Machine): Promise<void> {
   const [before] = await Promise.all(fleet.policyFiles.map(loadPolicy));
   const addedPlatforms = before === undefined ? null : firstKmsPlatforms(fleet, machine, before);
   await changePolicy(run, { ...step, edit });
-  if (before !== undefined && needsFirstRevision(fleet, machine, before))
+  if (before !== undefined && needsFirstRevision(machine, before))
     say(
       `Note: the policy now has a revision. After each edit by hand, run \`dstack policy renumber ${policyOptions(fleet)}\`.`,
     );
@@ -190,11 +190,10 @@ async function addToPolicy(run: Run, machine: Machine): Promise<void> {
 
 /**
  * True if the policy should get revision 1 with this machine. That is so if the machine is the fleet's first, which
- * pins no root, and the policy has neither a revision nor an entry `kms` yet. It also needs `version = 2` in
- * fleet.toml, which says that the policy service can read a revision.
+ * pins no root, and the policy has neither a revision nor an entry `kms` yet.
  */
-function needsFirstRevision({ version }: FleetFile, { expectedRoot }: Machine, policy: PolicyDocument): boolean {
-  return version > 1 && expectedRoot === null && policy.number === 0 && policy.get(['kms']) === undefined;
+function needsFirstRevision({ expectedRoot }: Machine, policy: PolicyDocument): boolean {
+  return expectedRoot === null && policy.number === 0 && policy.get(['kms']) === undefined;
 }
 
 /**
@@ -224,15 +223,14 @@ export function deploymentAdvice(fleet: FleetFile, machine: NotServing): Finding
   const unlessRevoked = `If you have revoked ${name} on purpose, skip the steps for it. Take it out of the fleet file, or add --without ${name} if that file no longer lists it.`;
   const lines = fleet.policyFiles.length === 0 ? [unlessRevoked, ...instructions(fleet, allowKmsStep(machine))] : [];
   lines.push(`Deploy ${name} from ${vmFile(machine)}, or start it if it exists. Nothing answers at ${url}.`);
-  const changedKeys = outdatedMachines(fleet).get(name);
-  const settingsNeedingNewImage = settingsTooNewFor05(fleet);
-  if (changedKeys !== undefined)
+  const changedKeys = outdatedMachines(fleet).get(name) ?? [];
+  if (changedKeys.length > 0)
     lines.push(
       `${name} no longer matches the fleet file, which now has another ${changedKeys.join(', ')} for it. A machine cannot change once its deployment files are written. If the machine ${name} is lost, replace its [[replica]] in the fleet file by one with a new name and new addresses, and repeat this command with --without ${name}.`,
     );
-  else if (settingsNeedingNewImage.length > 0 && !fleet.isSimulated)
+  else if (machine.hasSafeDefaults && !fleet.isSimulated)
     lines.push(
-      `If ${name} does not start, check that machine.image in the fleet file is an image of dstack-node 0.6 or later. An earlier release refuses to start because the fleet file has ${settingsNeedingNewImage.join(' and ')}.`,
+      `If ${name} does not start, check that machine.image in the fleet file is an image of dstack-node 0.8 or later.`,
     );
   return [finding('DOWN', name, lines)];
 }

@@ -4,7 +4,7 @@ import type { FleetFile, ReplicaEntry } from '../../shared/fleet-file/fleet-file
 import { type Machine, readMachines } from '../folder/machines.js';
 import { listedName } from '../../shared/fleet-folder/paths.js';
 import { recordsOf } from '../../shared/fleet-folder/records.js';
-import { inputsOf } from './machines.js';
+import { comparableInputs, inputsOf } from './machines.js';
 
 const HOLDERS = 'settings.core.backup.holders';
 
@@ -62,9 +62,9 @@ function namesakes(entry: ReplicaEntry, retired: readonly Machine[]): Machine[] 
 
 /** The keys whose wanted value is that of an earlier machine, and of no present one. */
 function returnedKeys(wanted: Machine['inputs'], earlier: readonly Machine[], present: readonly Machine[]): string[] {
-  const keys = new Set([...earlier, ...present].flatMap(({ inputs }) => Object.keys(inputs)));
+  const keys = new Set([...earlier, ...present].flatMap((machine) => Object.keys(comparableInputs(machine))));
   const hasWanted = (machines: readonly Machine[], key: string): boolean =>
-    machines.some(({ inputs }) => inputs[key] === wanted[key]);
+    machines.some((machine) => comparableInputs(machine)[key] === wanted[key]);
   return [...keys].filter((key) => hasWanted(earlier, key) && !hasWanted(present, key));
 }
 

@@ -17,6 +17,7 @@ import { ensureBackup } from '../backup/backup.js';
 import { demandWorkingFleet, everyReplica, whatWasNotChecked } from '../state/demand.js';
 import { stoppedAt } from '../finding.js';
 import { changePolicy } from '../policy/policy-steps.js';
+import { EARLIER_KEYS } from './rotate-root.js';
 import type { Run } from '../run.js';
 
 const SEAL_AGAIN =
@@ -24,6 +25,7 @@ const SEAL_AGAIN =
 
 /** `dstack fleet rotate --app`. The operator names the epoch, so that a repetition raises nothing twice. */
 export async function rotateApp(run: Run, appId: string, wantedEpoch: number | undefined): Promise<readonly string[]> {
+  run.say(EARLIER_KEYS);
   await demandAppInPolicy(run, appId);
   const app = await lookAtApp(run, appId);
   const to = await demandTargetEpoch(app, wantedEpoch);

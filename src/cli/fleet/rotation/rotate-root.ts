@@ -40,6 +40,10 @@ import { waitForAgents } from './wait-for-agents.js';
 
 const ACTIVATE = 'dstack fleet rotate --activate';
 
+/** Said before a planned rotation of the root or of an application. */
+export const EARLIER_KEYS =
+  'Note: once an application has new keys, a guest of upstream dstack 0.6.4 or later gets no earlier ones, since it sends no proof. It then fails to boot with secrets of an earlier epoch, and its application cannot read earlier data. Seal its secrets again before it restarts, and set insecureKeysWithoutProof in its policy entry while its data is encrypted again: see "Guests of upstream dstack" in docs/guides/rotating-keys.md.';
+
 const stateOfRoot = ({ port }: Administered, epoch: number): string | undefined => port.roots[epoch]?.state;
 
 /**
@@ -48,6 +52,7 @@ const stateOfRoot = ({ port }: Administered, epoch: number): string | undefined 
  */
 export async function rotateRoot(run: Run, activate: boolean): Promise<readonly string[]> {
   const { fleet } = run;
+  run.say(EARLIER_KEYS);
   const replicas = await fleetForRotation(run);
   const current = await currentRootEpoch(fleet, replicas);
   const next = current + 1;

@@ -22,6 +22,7 @@ import { tryOwnPlatform } from './own-platform.js';
 import { tryKnownImages, tryPolicy } from './policy.js';
 import { tryReplicas } from './replicas.js';
 import { trySelfAuthorization } from './self-authorization.js';
+import { type PastOptions, tryServedApplications } from './served-applications.js';
 import { trySnpMinimum } from './sev-snp.js';
 import { fault, type Trial } from './trial.js';
 import { chosenKmsConfig } from '../../shared/admin/chosen-config.js';
@@ -52,7 +53,11 @@ const BESIDES_READINESS = [
  * `dstack kms check`: tries what a KMS with this configuration needs, and names the rest. Changes nothing.
  * @param given as for `dstack kms --config`, or null
  */
-export async function checkKms(given: string | null, environment: Environment): Promise<CommandResult> {
+export async function checkKms(
+  given: string | null,
+  environment: Environment,
+  past: PastOptions = {},
+): Promise<CommandResult> {
   const file = chosenKmsConfig(given);
   const { config, document } = read(file, environment);
   const keys = await tryKeyDirectory(config, file);
@@ -91,6 +96,7 @@ export async function checkKms(given: string | null, environment: Environment): 
         tryEvidence(config, own),
         trySelfAuthorization(config, own),
         tryAudit(config),
+        ...tryServedApplications(config, past),
         ...trySources(config),
         ...tryReplicas(config),
       ])

@@ -5,7 +5,7 @@ import { type KmsConfig, parseKmsConfig } from '../../../kms/config/kms-config.j
 import { isDatabaseUrl } from '../../../policy-service/database/database-url.js';
 import { DEVELOPMENT_ROOT_FILES } from '../../../lib/config/development-root-files.js';
 import { parseConfig, readConfiguredFile } from '../../../lib/config/load-file.js';
-import { isTable, valueAt } from '../../../lib/config/merge.js';
+import { isTable, mergeDocuments, valueAt } from '../../../lib/config/merge.js';
 import { readToml } from '../../../lib/config/toml.js';
 import { decodeText } from '../../../lib/encoding/text.js';
 import { messageChain } from '../../../lib/errors/base.js';
@@ -14,8 +14,10 @@ import { ConfigError } from '../../../lib/errors/config-error.js';
 import { tryRead } from '../../../lib/errors/format-error.js';
 import { readPath } from '../../../lib/files/path.js';
 import { readNamed } from '../../run-command.js';
-import { fleetSchema, type FleetVersion, hostOf, type Shape, VMM_CPU_TYPE } from './fleet-schema.js';
+import { fleetSchema, hostOf, type Shape, VMM_CPU_TYPE } from './fleet-schema.js';
 import { locateFleetFile, namedFileExists, namedPath, simulatorFiles } from '../fleet-folder/named-files.js';
+import { trustedRoots } from '../fleet-folder/roots.js';
+import { type Migration, migrate } from './migration.js';
 import { lineOfKey } from './key-lines.js';
 import { COPIED_FILES, machineSettings, OWN_KEYS, type Settings, withPaths } from './machine-settings.js';
 import { MAX_FLEET_FILE_BYTES, resolvePolicies } from './policy-places.js';
@@ -33,7 +35,6 @@ export interface ReplicaEntry {
 
 /** A checked fleet.toml. Its paths are absolute. */
 export interface FleetFile {
-  readonly version: FleetVersion;
   readonly path: string;
   readonly directory: string;
   /** The master copies of the policy, or the one URL of its database. */
@@ -46,6 +47,10 @@ export interface FleetFile {
   /** Its machines are those of `dstack dev` in this folder. */
   readonly isSimulated: boolean;
   readonly replicas: readonly ReplicaEntry[];
+  /** null unless the file on the disk still has `version`. The other fields are those of the migrated file. */
+  readonly migration: Migration | null;
+  /** Why no machine may be described from it, although the existing ones can be run; null if one may. */
+  readonly unfitForNewMachines: CommandError | null;
 }
 
 /** `[settings]` is checked as the configuration of this machine, which has no addresses and no real token. */
@@ -66,22 +71,27 @@ interface Source {
  */
 export function readFleetFile(givenPath: string): FleetFile {
   const { path, directory } = locateFleetFile(givenPath);
-  const { document, text } = readDocument(givenPath);
+  const { document: stored, text } = readDocument(givenPath);
   const source = { path: givenPath, text };
+  const migration = migrate(text, stored);
+  const document = migration === null ? stored : withLf(readToml(Buffer.from(migration.text), () => undefined));
 
   const raw = parseTable(source, '', () => parseConfig(fleetSchema, document, ''));
   refuseFaults(source, [...forbiddenSettings(raw.settings)]);
   const { simulated: isSimulated, ...shape } = raw.machine;
   const settings = parseTable(source, 'settings', () => withAbsolutePaths(raw.settings, directory));
   const place = { ...SAMPLE_MACHINE, simulator: isSimulated ? directory : null };
-  const sampleSettings = parseTable(source, 'settings', () => machineSettings(settings, place, raw.version));
+  const sampleSettings = parseTable(source, 'settings', () => machineSettings(withPolicy(settings), place));
+  const isRunning = raw.replica.some(({ adopted }) => adopted) || trustedRoots({ directory }).length > 0;
+  const { config, unfitForNewMachines } = readSettings(source, sampleSettings, isRunning);
   const fleet = {
-    version: raw.version,
     path,
     directory,
     policyFiles: resolvePolicies(directory, raw.policy),
     rootCa: raw.root_ca === undefined ? null : namedPath(directory, raw.root_ca),
-    config: parseTable(source, 'settings', () => parseKmsConfig(sampleSettings, '')),
+    config,
+    migration,
+    unfitForNewMachines,
     settings,
     isSimulated,
     replicas: raw.replica.map(({ name, url, admin = null, adopted, machine }) => {
@@ -96,6 +106,33 @@ export function readFleetFile(givenPath: string): FleetFile {
     ...(fleet.replicas.some(({ isAdopted }) => !isAdopted) ? guestFaults(fleet) : []),
   ]);
   return fleet;
+}
+
+/** Adopted replicas need no policy in the file, but a configuration does. `guestFaults` demands one for the others. */
+function withPolicy(settings: Settings): Settings {
+  const unnamed = { core: { auth_api: { webhook: { url: 'http://localhost' } } } };
+  return valueAt(settings, 'core.auth_api') === undefined ? mergeDocuments(settings, unnamed) : settings;
+}
+
+/**
+ * Running machines may reach their policy in a way that a new one refuses. Their fleet must still be backed up and
+ * repaired, so that fault waits until a machine is described.
+ */
+function readSettings(
+  source: Source,
+  settings: Settings,
+  isRunning: boolean,
+): Pick<FleetFile, 'config' | 'unfitForNewMachines'> {
+  const read = (document: unknown): KmsConfig => parseTable(source, 'settings', () => parseKmsConfig(document, ''));
+  try {
+    return { config: read(settings), unfitForNewMachines: null };
+  } catch (error) {
+    if (!(error instanceof CommandError) || !isRunning) throw error;
+    const isOnChain = valueAt(settings, 'core.auth_api.chain') !== undefined;
+    const waivers = { insecure_allow_http: true, insecure_allow_public_cas: true };
+    const api = isOnChain ? { ...waivers, insecure_allow_few_providers: true } : waivers;
+    return { config: read(mergeDocuments(settings, { core: { auth_api: api } })), unfitForNewMachines: error };
+  }
 }
 
 /**

@@ -109,9 +109,6 @@ export type Shape = z.infer<typeof shape>;
 export const platformOfShape = ({ key_provider: provider }: Shape, isSimulated: boolean): Platform =>
   provider === 'sev-snp' && !isSimulated ? 'sev-snp' : 'tdx';
 
-/** Version 2 says that the KMS's image and the policy service are of dstack-node 0.6 or later. */
-export type FleetVersion = 1 | 2;
-
 const replica = z.strictObject({
   /** The name of its folder and its VM, in lower-case letters, digits and hyphens. */
   name: z
@@ -132,11 +129,6 @@ const replica = z.strictObject({
 
 /** docs/reference/fleet-file.md. */
 export const fleetSchema = z.strictObject({
-  /** Write `2` for a new fleet. See [Versions](docs/reference/fleet-file.md#versions). */
-  version: z.custom<FleetVersion>(
-    (value) => value === 1 || value === 2,
-    'must be 1 or 2; a file of a later version needs a newer dstack',
-  ),
   /**
    * The [master copies](docs/reference/fleet-file.md#the-policy-in-force) of the policy, which the commands edit, or
    * the [URL of a database](docs/guides/team-policy.md#the-url). Leave it out for a chain or a third-party policy

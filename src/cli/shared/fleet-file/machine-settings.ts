@@ -1,6 +1,6 @@
 // Builds the kms.toml of one machine from the table `[settings]` of fleet.toml, which all machines share.
 import { mergeDocuments, valueAt } from '../../../lib/config/merge.js';
-import { type FleetVersion, hostOf } from './fleet-schema.js';
+import { hostOf } from './fleet-schema.js';
 import { simulatorFiles } from '../fleet-folder/named-files.js';
 
 /** A KMS's configuration as it is written in kms.toml. */
@@ -41,7 +41,10 @@ export const COPIED_FILES: Readonly<Record<string, string>> = {
   'core.image.known_measurements': 'images.json',
 };
 
-const DEFAULTS = { core: { audit: { retention_days: 400 } } };
+const DEFAULTS = {
+  // An image before dstack-node 0.8 refuses the second setting, and so never starts with its own unsafe defaults.
+  core: { audit: { retention_days: 400 }, insecure_keys_without_proof: false },
+};
 const DOWNLOAD_URL = 'https://download.dstack.org/os-images/mr_{OS_IMAGE_HASH}.tar.gz';
 
 export interface MachineFacts {
@@ -64,7 +67,7 @@ interface Place extends MachineFacts {
  * The whole configuration of one machine's KMS: defaults, then the shared settings, and then the values that the
  * commands rely on.
  */
-export function machineSettings(shared: Settings, place: Place, version: FleetVersion): Settings {
+export function machineSettings(shared: Settings, place: Place): Settings {
   const { tokenHash, expectedRoot, peers, simulator } = place;
   const ownHosts = [...new Set(place.ownUrls.map(hostOf))];
   const otherHosts = [...place.otherUrls, ...peers].map(hostOf).filter((host) => !ownHosts.includes(host));
@@ -85,9 +88,8 @@ export function machineSettings(shared: Settings, place: Place, version: FleetVe
     },
   };
   const platform = simulator === null ? { core: { image: { download_url: DOWNLOAD_URL } } } : simulatedIn(simulator);
-  const gates = version === 1 ? {} : { core: { gcp_tdx_key_release: false } };
   // A later layer overrides an earlier one.
-  return [DEFAULTS, gates, platform, shared, storedIn(DISK), fixed].reduce<Settings>(mergeDocuments, {});
+  return [DEFAULTS, platform, shared, storedIn(DISK), fixed].reduce<Settings>(mergeDocuments, {});
 }
 
 /** The settings that put a KMS's keys and caches on this disk. */

@@ -1,8 +1,9 @@
-// The files that the operator names in fleet.toml or on the command line. The commands only read them.
-import { existsSync } from 'node:fs';
+// The files that the operator names in fleet.toml or on the command line. The commands only read them, apart
+// from the one migration of fleet.toml.
+import { existsSync, realpathSync, statSync } from 'node:fs';
 import { basename, dirname, join, resolve } from 'node:path';
 import { DEVELOPMENT_ROOT_FILES } from '../../../lib/config/development-root-files.js';
-import { readKept } from './disk.js';
+import { keep, readKept } from './disk.js';
 import type { Folder } from './paths.js';
 
 /** The absolute path of fleet.toml, and its folder. */
@@ -10,6 +11,10 @@ export function locateFleetFile(givenPath: string): Folder & { readonly path: st
   const path = resolve(givenPath);
   return { path, directory: dirname(path) };
 }
+
+/** Replaces fleet.toml atomically. Its permissions stay, and so does a link to it. */
+export const rewriteFleetFile = (path: string, text: string): Promise<void> =>
+  keep(realpathSync(path), text, statSync(path).mode & 0o777);
 
 /** Resolves a path in fleet.toml against the folder of that file. */
 export const namedPath = (directory: string, path: string): string => resolve(directory, path);

@@ -180,25 +180,6 @@ it.each([
   expect(findings.flatMap(({ code, text }) => (text.includes('host updates') ? code : []))).toEqual(codes);
 });
 
-const gated = (gate: string, projects: string) => ({
-  status: create(GetStatusResponseSchema, {
-    sharedSettings: [
-      { name: 'core.gcp_tdx_key_release', value: gate },
-      { name: 'core.gcp_projects', value: projects },
-    ],
-  }),
-});
-
-it.each<[string, Replica, string[]]>([
-  ['from before the gate', A, ['GCP_OPEN']],
-  ['with an open gate', replica('a', {}, gated('true', '')), ['GCP_OPEN']],
-  ['that lists its projects', replica('a', {}, gated('true', '[1]')), []],
-  ['with a closed gate', replica('a', {}, gated('false', '')), []],
-  ['without an admin port', { ...A, admin: null, port: null }, ['NO_ADMIN_PORT']],
-])('says whether GCP is open on a replica %s', (_, one, codes) => {
-  expect(findingsOf([one]).flatMap(({ code, text }) => (text.includes('GCP') ? code : []))).toEqual(codes);
-});
-
 it.each([
   [{ daysLeft: 21 }, []],
   [{ daysLeft: 20 }, ['DISK_FILLING']],

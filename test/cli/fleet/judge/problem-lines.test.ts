@@ -59,7 +59,9 @@ const RETIRED = ['x', 'y'].map((name) =>
 );
 const ALLOWING_RETIRED = {
   ...FILE,
-  ...new PolicyDocument(JSON.stringify({ kms: { mrAggregated: RETIRED.map((one) => one.measurement) } })).review(),
+  ...new PolicyDocument(
+    JSON.stringify({ kms: { mrAggregated: RETIRED.map((one) => one.measurement), allowAnyDevice: true } }),
+  ).review(),
   digests: FILE.digests,
 };
 const COMPLAINT = statusWith({ name: 'policy', status: 'warning', detail: 'the policy service refuses its file' });

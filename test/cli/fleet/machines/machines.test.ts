@@ -241,7 +241,7 @@ it('verifies a root only with its own keys, its measurement, and hardware that t
   await verifyRoot(fleet, root, measurements);
 
   const collateral = `attestation.collateral_file = "${practice.workspace.paths.collateral}"`;
-  const production = readFleetFile(writeFleet(`version = 1\n[settings.core]\n${collateral}`));
+  const production = readFleetFile(writeFleet(`[settings.core]\n${collateral}`));
   const refused: Parameters<typeof verifyRoot>[] = [
     [fleet, root, []],
     [fleet, root, [String(other.measurement)]],

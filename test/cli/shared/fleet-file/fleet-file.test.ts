@@ -16,12 +16,12 @@ it('reads paths from the folder of the file, and lets a replica override the sha
 });
 
 it('needs no machine, settings or admin port for adopted replicas', () => {
-  const file = writeFleet('version = 1\n[[replica]]\nname = "old"\nurl = "https://[::1]:8000"\nadopted = true');
+  const file = writeFleet('[[replica]]\nname = "old"\nurl = "https://[::1]:8000"\nadopted = true');
   expect(readFleetFile(file).replicas).toMatchObject([{ url: 'https://[::1]:8000', admin: null, isAdopted: true }]);
 });
 
 it.each([
-  ['version = 2', 'version = 3', 'line 1: version: must be 1 or 2'],
+  [/#.*/, 'version = 3', 'line 1: version: is no key'],
   ['policy.json', 'other.json', 'line 2: policy: '],
   ['policy =', 'polcy =', 'line 2: polcy: is no key of this table'],
   [/@sha256:\w+/, ':latest', 'line 5: machine.image: must end in @sha256'],
@@ -32,7 +32,7 @@ it.each([
   ['qemu = "9.2.1"', '', 'line 4: machine.qemu: is missing'],
   [PROVIDER, 'sev-snp', 'line 12: settings.core.sev_snp_key_release: must be true'],
   ['https://policy', 'https://me:hunter2@policy', 'line 13: settings.core.auth_api.webhook.url: must have no user'],
-  [/https(:\/\/policy.*), ca.*/, 'http$1 }', 'line 12: settings.core.accept: lacks "plain-http-policy"'],
+  [/https(:\/\/policy.*), ca.*/, 'http$1 }', 'line 13: settings.core.auth_api.webhook.url: is plain http'],
   [/auth_api.*/, '', 'line 12: settings.core.auth_api.webhook.url: is missing'],
   [/auth_api.*/, 'auth_api = { type = "file", file.path = "p" }', 'line 13: settings.core.auth_api.type: a guest'],
   [SITE, 'admin.auth_token = "hunter2"', 'line 14: settings.core.admin: is decided for each machine'],
@@ -45,7 +45,6 @@ it.each([
   [SITE, 'audit = 5', 'line 14: settings.core.audit: must be a table'],
   [SITE, 'identity.isuer = "x"', 'line 14: settings.core.identity.isuer: is no key'],
   [SITE, 'accept = ["all"]', 'core.accept'],
-  [SITE, 'attestation.insecure_allow_external_trust_anchors = true', 'lacks "simulated-evidence"'],
   [SITE, 'attestation.collateral_file = "c.json"', 'line 14: settings.core.attestation.collateral_file: a guest'],
   [
     SITE,

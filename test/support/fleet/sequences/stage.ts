@@ -111,7 +111,7 @@ async function adopt(world: World): Promise<void> {
   copyFileSync(site.path('kms-ca.pem'), site.path('verified-ca.pem'));
   for (const name of ['machines', 'roots', 'secrets', 'audit', 'kms-ca.pem'])
     rmSync(site.path(name), { recursive: true, force: true });
-  state.head = state.head.replace('version = 2', 'version = 2\nroot_ca = "verified-ca.pem"');
+  state.head = state.head.replace(/^policy =|^\[machine\]/m, 'root_ca = "verified-ca.pem"\n$&');
   state.adopted = [...state.listed];
   await site.writeFleetFile();
   await pursue(world, 'apply');

@@ -1,0 +1,80 @@
+import { existsSync } from 'node:fs';
+import type { BootInfo } from '../../../attestation/evidence/boot-info.js';
+import { platformOf } from '../../../attestation/tee-variant.js';
+import { isDenial } from '../../../kms/admission/denial.js';
+import { auditDirectory } from '../../../kms/audit/directory.js';
+import type { KmsConfig } from '../../../kms/config/kms-config.js';
+import { DEFAULT_PLATFORMS } from '../../../kms/policy/file/platform-denial-reasons.js';
+import { POLICY_FORMAT } from '../../../kms/policy/file/policy-format.js';
+import { readJsonFile } from '../../../lib/config/json-file.js';
+import { shellWord } from '../../shell-word.js';
+import {
+  lockoutLines,
+  lockouts,
+  PROOF_ADVICE,
+  proofNotices,
+  type Standing,
+  standingIn,
+  UNKNOWN_POLICY,
+} from './lockouts.js';
+import { servedApps } from './past-releases.js';
+import { askPolicy } from './policy.js';
+import { type Trial, trial } from './trial.js';
+
+export interface PastOptions {
+  /** Folders with the logs of the KMSs that this one replaces. */
+  readonly auditLog?: readonly string[];
+  /** The ids of the applications that may be locked out. */
+  readonly without?: readonly string[];
+}
+
+/** Would this KMS still serve the applications in its own audit log, and in those given? No row without any log. */
+export function tryServedApplications(
+  config: KmsConfig,
+  { auditLog = [], without = [] }: PastOptions,
+): Promise<Trial>[] {
+  const own = auditDirectory(config);
+  const folders = [...(own !== null && existsSync(own) ? [own] : []), ...auditLog];
+  if (folders.length === 0) return [];
+  const { authApi } = config;
+  const run = async () => {
+    const apps = await servedApps(folders);
+    if (apps.size === 0) return { says: 'the log has none' };
+    const found = await lockouts(apps, config, standingUnder(config), without);
+    const policy = authApi.type === 'file' ? shellWord(authApi.path) : '<policy>';
+    const refusals = found.flatMap((one) => lockoutLines(one, one.command && `${one.command} --policy ${policy}`));
+    const notices = proofNotices(apps);
+    const says = [
+      ...(found.length > 0 ? refusals : [`none of the ${apps.size} in the log would be refused for its platform.`]),
+      ...(notices.length > 0 ? [`${notices.join('; ')}. ${PROOF_ADVICE}`] : []),
+    ];
+    return {
+      status: found.length > 0 ? ('failed' as const) : ('ok' as const),
+      says: says.join(' '),
+      ...(notices.length > 0 && { untried: 'whether the applications send a proof' }),
+    };
+  };
+  return [trial('served applications', folders.join(', '), run)];
+}
+
+function standingUnder(config: KmsConfig): (machine: BootInfo) => Standing | Promise<Standing> {
+  const { authApi } = config;
+  if (authApi.type === 'webhook') return (machine) => standingAtService(config, machine);
+  if (authApi.type !== 'file') return UNKNOWN_POLICY;
+  const { json, conflicts } = readJsonFile(authApi.path);
+  const { apps } = POLICY_FORMAT.understand(json, conflicts).parts;
+  return apps === null ? UNKNOWN_POLICY : (machine) => standingIn(apps, machine);
+}
+
+/** A service does not show its entries. It refuses a machine for its platform if it allows the same machine on TDX. */
+async function standingAtService(config: KmsConfig, machine: BootInfo): Promise<Standing> {
+  if (DEFAULT_PLATFORMS.includes(platformOf(machine.teeVariant))) return 'admitted';
+  const isAllowed = (info: BootInfo): Promise<boolean> =>
+    askPolicy(config, (policy) => policy.authorizeApp(info, 'app_get_key')).then(
+      () => true,
+      (error: unknown) => (isDenial(error) ? false : Promise.reject(error)),
+    );
+  if (await isAllowed(machine)) return 'admitted';
+  const { gcpProject: _project, ...elsewhere } = machine;
+  return (await isAllowed({ ...elsewhere, teeVariant: 'dstack-tdx' })) ? 'unnamed' : 'admitted';
+}
