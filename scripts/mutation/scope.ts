@@ -22,6 +22,7 @@ export const KEY_AREAS: Readonly<Record<string, Area>> = {
       'test/attestation/ra-tls/sent-evidence.test.ts',
       'test/kms/{admission/release-gate,self/self-authorization}.test.ts',
       'test/kms/{admission/admit,self/own-verdict,admission/session-binding}.test.ts',
+      'test/app/kms/root-rescue.test.ts',
     ],
   },
   'image checks': {
@@ -36,6 +37,7 @@ export const KEY_AREAS: Readonly<Record<string, Area>> = {
       'test/attestation/appraisal/{gcp-image,image}.test.ts',
       'test/kms/admission/verify-image.test.ts',
       'test/attestation/launch/{snp-launch,tdx-image-source}.test.ts',
+      'test/app/kms/root-rescue.test.ts',
     ],
   },
   release: {
@@ -71,13 +73,18 @@ export const KEY_AREAS: Readonly<Record<string, Area>> = {
       'src/kms/policy/webhook/{webhook-policy,webhook-calls,webhook-exchange,webhook-generation,file-calls}.ts',
       'src/kms/policy/chain/{verdict,requests,quorum,round,voter}.ts',
       'src/cli/chain/newest-view.ts',
-      'src/kms/config/chain-rules.ts',
+      'src/kms/config/{chain-rules,sev-snp-rules}.ts',
+      'src/onboard/first-root.ts',
+      'src/cli/policy/enclave-images.ts',
     ],
     tests: [
       'test/kms/policy/file/{file-decisions,gpu-denial-reasons,identity-names}.test.ts',
       'test/kms/config/chain-rules.test.ts',
       'test/kms/policy/chain/{chain,quorum-order,requests,stuck-provider,verdict}.test.ts',
-      'test/kms/policy/webhook/{service-changes,webhook-decisions}.test.ts',
+      'test/kms/policy/webhook/{default-platforms,service-changes,webhook-decisions}.test.ts',
+      'test/cli/policy-platforms.test.ts',
+      'test/app/kms/snp-minimum.test.ts',
+      'test/onboard/first-root.test.ts',
     ],
   },
   'trust anchors': {

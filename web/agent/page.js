@@ -22,8 +22,8 @@ const STRICT_NEEDS = {
   ],
 };
 const SIMULATED_SNP = [
-  '--accept unchecked-firmware,unchecked-revocation',
-  'Simulated SEV-SNP has neither a minimum firmware nor a revocation list, so the command accepts both gaps.',
+  '--accept unchecked-firmware',
+  'The command names no minimum firmware for simulated SEV-SNP, so it accepts that gap.',
 ];
 
 const KEY_PROVIDERS = {

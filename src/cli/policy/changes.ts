@@ -1,5 +1,6 @@
 // The edits of KMSs, roots and epochs. Hex is in lower case, without 0x. Each throws CommandError REFUSED.
 import type { GeneralRules } from '../../kms/policy/file/policy-format.js';
+import { isSilentAboutDevices } from '../../kms/policy/file/policy-review.js';
 import { isJsonObject } from '../../lib/encoding/json-fields.js';
 import { CommandError } from '../../lib/errors/command-error.js';
 import type { PolicyDocument } from './document.js';
@@ -9,8 +10,7 @@ export type RootKeys = GeneralRules['rootEpochs'][number];
 export function allowKms(policy: PolicyDocument, measurement: string, osImage?: string | null): void {
   const kms = partOf(policy, 'kms');
   policy.add(['kms', 'mrAggregated'], measurement);
-  const isSilent = kms.devices.length === 0 && policy.get(['kms', 'allowAnyDevice']) === undefined;
-  if (kms.mrAggregated.length === 0 && isSilent) policy.set(['kms', 'allowAnyDevice'], true);
+  if (kms.mrAggregated.length === 0 && isSilentAboutDevices(kms)) policy.set(['kms', 'allowAnyDevice'], true);
   if (typeof osImage === 'string') policy.add(['osImages'], osImage);
 }
 

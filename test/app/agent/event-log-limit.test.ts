@@ -4,6 +4,7 @@ import type { EvidenceSource } from '../../../src/attestation/evidence/evidence-
 import { hex } from '../../../src/lib/encoding/hex.js';
 import { createMeasuredLog } from '../../../src/guest-agent/measured-log.js';
 import { developmentGcpPcr0 } from '../../../src/simulator/gcp/gcp-firmware.js';
+import { DEVELOPMENT_GCP_PROJECT } from '../../../src/simulator/tpm/tpm-pki.js';
 import { developmentGcpImage } from '../../../src/simulator/gcp/gcp-image.js';
 import { createMachine } from '../../../src/simulator/machines.js';
 import { parsePemChain } from '../../../src/lib/x509/pem.js';
@@ -39,6 +40,7 @@ beforeAll(async () => {
       auth_api: { type: 'dev' },
       insecure_skip_self_authorization: true,
       onboard,
+      gcp_projects: [DEVELOPMENT_GCP_PROJECT],
       image: { verify: false, gcp_pcr0: [hex(developmentGcpPcr0())] },
     }),
     { clock },

@@ -12,6 +12,7 @@ import { parseRecording, recordingJson, type RecordedAnswer } from '../../../src
 import { parseSnpReport } from '../../../src/attestation/sev-snp/report.js';
 import { encodeAttestation } from '../../../src/attestation/wire/decode.js';
 import { developmentGcpPcr0 } from '../../../src/simulator/gcp/gcp-firmware.js';
+import { DEVELOPMENT_GCP_PROJECT } from '../../../src/simulator/tpm/tpm-pki.js';
 import { developmentGcpImage } from '../../../src/simulator/gcp/gcp-image.js';
 import { createDevelopmentGcpTdx } from '../../../src/simulator/gcp/gcp-tdx-platform.js';
 import { DEVELOPMENT_ROOT_FILES } from '../../../src/simulator/roots.js';
@@ -126,6 +127,7 @@ async function startKms(cacheDir: string): Promise<number> {
       auth_api: { type: 'dev' },
       insecure_skip_self_authorization: true,
       onboard: { address: '127.0.0.1', port: 0, auto_bootstrap_domain: 'localhost' },
+      gcp_projects: [DEVELOPMENT_GCP_PROJECT],
       sev_snp_key_release: true,
       image: { known_measurements: known, gcp_pcr0: [hex(developmentGcpPcr0())] },
     }),

@@ -103,7 +103,7 @@ async function runningOn(platform: MachineName, more = {}): Promise<Record<strin
 const silentEntry: Change = (kms) => {
   kms.policy = JSON.stringify({
     ...JSON.parse(kms.policy),
-    apps: { [hex(APP.appId)]: { composeHashes: [hex(APP.composeHash)], allowAnyDevice: true } },
+    apps: { [hex(APP.appId)]: { composeHashes: [hex(APP.composeHash)] } },
   });
   return {};
 };
@@ -258,14 +258,12 @@ it('a KMS that excludes its own platform is not ready', async () => {
   expect((await doctor({ config, kmsUrl: [url] })).mend?.remedy).toContain('dstack kms status');
 }, 90_000);
 
-it('a KMS that excludes its own platform warns once, before it has root keys', async () => {
+it('a KMS that excludes its own platform says so, and makes no root keys', async () => {
   const warnings: string[] = [];
   const log = { ...SILENT, warn: (_: object, text: string) => void warnings.push(text) };
   const kms = createKmsApp(configOf(createWorkspace(), await runningOn('sev-snp')), { log });
-  onTestFinished(() => kms.stop(0));
-  await kms.start();
+  await expect(kms.start()).rejects.toThrow('set core.sev_snp_key_release = true');
   expect(warnings.join().match(/core.sev_snp_key_release = true|made a new root/g)).toEqual([
     'core.sev_snp_key_release = true',
-    'made a new root',
   ]);
 });

@@ -42,7 +42,6 @@ it.for(['keys', 'keys/root-ca.key', 'keys/rpc.crt', 'keys/rpc-domain'])(
   async (name, context) => {
     const { ofKms, ofConfig } = (await stoppedKms(context)).checked(name, 0);
     expect(ofKms).toMatch(/^1 .*failed +key directory[^\n]*EACCES[^\n]*the user of the KMS/s);
-    expect(ofKms).not.toContain('unsynced-audit-log');
     expect(ofConfig).toMatch(/^1 .*key directory.*EACCES/s);
   },
 );

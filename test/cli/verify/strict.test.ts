@@ -99,6 +99,9 @@ it('on the other platforms, demands what can be had there', async () => {
   expect(await strictly(snp)).toMatch(/^1 REFUSED TCB_STATUS_NOT_ACCEPTED.*"unchecked-firmware"/);
   const demands = { strict: true, compose: snp.composeFile, osImage: snp.osImage, accept: ['simulated'] };
   expect((await verify(snp, snp.url, demands)).lines.at(-1)).toContain('Name a file with the minimum firmware');
+  expect(await strictly(snp, { accept: ['unchecked-firmware'] })).toMatch(/^0 /);
+  const { collateral } = snp.trust;
+  writeFileSync(String(collateral), readFileSync(String(collateral), 'utf8').replaceAll('/Genoa/crl', '/Genoa/withheld'));
   expect(await strictly(snp, { accept: ['unchecked-firmware'] })).toMatch(/^3 UNDECIDED.*"unchecked-revocation"/);
   expect(await strictly(snp, { accept: ['unchecked-firmware', 'unchecked-revocation'] })).toMatch(/^0 /);
 });

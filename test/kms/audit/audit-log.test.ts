@@ -256,11 +256,12 @@ describe('a full disk', () => {
     }
     const audit = await open();
     const backup = { id: '', latestRootEpoch: 0, latestRootEpochHash: '', threshold: 1, holders: [] };
-    expect(await untilRefused(() => audit.appendBackup('admin', backup))).toBeGreaterThan(1);
+    const recordBackup = () => audit.appendSigned({ release: 'CreateBackup', peer: 'admin', backup });
+    expect(await untilRefused(recordBackup)).toBeGreaterThan(1);
     const together = await Promise.allSettled([
       audit.appendSigned({ event: 'time' }),
       audit.append(releaseTo('successor', { method: 'GetKmsKey' })),
-      audit.appendBackup('admin', backup),
+      recordBackup(),
     ]);
     expect(together.map(({ status }) => status)).toEqual(['rejected', 'fulfilled', 'rejected']);
     await audit.appendSigned({ event: 'retention' });

@@ -4,7 +4,7 @@ import { AsnConvert } from '@peculiar/asn1-schema';
 import * as asn1 from '@peculiar/asn1-x509';
 import { chooseKmsEvidence } from '../../../src/app/kms/evidence.js';
 import type { EvidenceSource } from '../../../src/attestation/evidence/evidence-source.js';
-import { type RecordedAnswer, recordingJson, targetOf } from '../../../src/attestation/recording.js';
+import { type RecordedAnswer, recordingJson } from '../../../src/attestation/recording.js';
 import { SILENT } from '../../../src/lib/log/log.js';
 import { certificatePem, parsePemChain } from '../../../src/lib/x509/pem.js';
 import { crlDistributionPoint } from '../../../src/lib/x509/standard-extensions.js';
@@ -69,11 +69,8 @@ const LISTED_ASK = developmentCertificate(
 export function answersOf({ intel = NOW, google = NOW + 7 * DAY - 1, amd = NOW + 7 * DAY - 1 } = {}): Answers {
   const { published } = createDevelopmentTpmPki(SEED, { crlWindow: week(google) });
   const all = vendorAnswers(SEED, { now: intel }).map((one) => ({ ...one, body: published.get(one.url) ?? one.body }));
-  const list = { url: AMD_LIST, target: targetOf(AMD_LIST), status: 200, headers: {} };
-  return [
-    ...changed(all, /cert_chain$/, () => Buffer.from(certificatePem(LISTED_ASK))),
-    { ...list, body: developmentCrl(ARK, [], week(amd)) },
-  ];
+  const listed = changed(all, /cert_chain$/, () => Buffer.from(certificatePem(LISTED_ASK)));
+  return changed(listed, /Genoa\/crl$/, () => developmentCrl(ARK, [], week(amd)));
 }
 
 const COLLATERAL = 'collateral has ended, so machines of its kind are refused';

@@ -205,10 +205,9 @@ function understand(json: unknown, conflicts: Conflicts): ReturnType<Format<Poli
   const apps = isJsonObject(appsJson) && !ambiguous.has('apps') ? appEntries(appsJson) : null;
   for (const key of ofApps) apps?.set(plainHex(String(key.path[1])), duplicateProblem(key));
   const silent: string[] = [];
-  const withDeviceDefault = <Rules extends DeviceRules>(path: string, rules: Rules, listed: string[]): Rules => {
+  const noteSilence = (path: string, rules: DeviceRules, listed: readonly string[]): void => {
     if (listed.length > 0 && isSilentAboutDevices(rules))
       silent.push(`${path}.allowAnyDevice: must be true or false where no device is listed`);
-    return { ...rules, allowAnyDevice: rules.allowAnyDevice ?? false };
   };
   const generalNulls = generalRules.success ? nullsIn('', generalJson) : [];
   const roots = Math.max(1, generalRules.data?.rootEpochs.length ?? Infinity);
@@ -216,7 +215,7 @@ function understand(json: unknown, conflicts: Conflicts): ReturnType<Format<Poli
     const id = plainHex(name);
     const nulls = typeof apps?.get(id) === 'object' ? nullsIn(`apps.${name}.`, entry) : [];
     const rules = apps?.get(id);
-    if (typeof rules === 'object') apps?.set(id, withDeviceDefault(`apps.${id}`, rules, rules.composeHashes));
+    if (typeof rules === 'object') noteSilence(`apps.${id}`, rules, rules.composeHashes);
     if (typeof rules === 'object' && (rules.rootEpoch ?? 0) >= roots)
       apps?.set(id, `apps.${name}.rootEpoch: must be the index of an entry of rootEpochs`);
     if (nulls.length > 0) apps?.set(id, nulls.join('; '));
@@ -229,12 +228,10 @@ function understand(json: unknown, conflicts: Conflicts): ReturnType<Format<Poli
   const parts: PolicyParts = {
     general: shared,
     statuses: shared && usableStatuses(shared.allowedTcbStatuses),
-    kms:
-      ambiguous.has('kms') || !kmsRules.success
-        ? null
-        : withDeviceDefault('kms', kmsRules.data, kmsRules.data.mrAggregated),
+    kms: ambiguous.has('kms') ? null : (kmsRules.data ?? null),
     apps,
   };
+  if (parts.kms !== null) noteSilence('kms', parts.kms, parts.kms.mrAggregated);
   return {
     parts,
     problems: [
