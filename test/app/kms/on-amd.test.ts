@@ -12,6 +12,7 @@ import { type AgentDirectory, createAgentDirectory } from '../../support/agent-d
 import { IMAGE, project } from '../../support/cli/project.js';
 import { configOf, createWorkspace, SEED } from '../../support/development-kms.js';
 import { hashOf, SMALL_IMAGE, temporaryFolder } from '../../support/images/small-image.js';
+import { openWindow } from '../../support/kms/admin-client.js';
 import { post, serving } from '../../support/kms/onboard-client.js';
 import { stopAll, stops } from '../../support/kms/replicas.js';
 import { portOf } from '../../support/recorded-kms.js';
@@ -43,13 +44,13 @@ async function startAgent(files: AgentDirectory): Promise<void> {
 }
 
 /** A KMS beside an agent whose keys file the boot flow has sealed by the chip. */
-async function startKms(compose: Record<string, unknown>, policyFile: string) {
+async function startKms(compose: Record<string, unknown>, policyFile: string, workspace = createWorkspace()) {
   const files = createAgentDirectory({ sysConfig });
   writeFileSync(join(files.path, 'app-compose.json'), JSON.stringify(compose));
   writeFileSync(files.keysFile, readFileSync(files.keysFile, 'utf8').replace('"None"', '"SevSnp"'));
   await startAgent(files);
   const app = createKmsApp(
-    configOf(createWorkspace(), {
+    configOf(workspace, {
       evidence: { source: 'agent', agent_address: `unix:${files.dstackSock}` },
       auth_api: { type: 'file', file: { path: policyFile } },
       image: { download_url: `${NOWHERE}/{OS_IMAGE_HASH}` },
@@ -73,13 +74,15 @@ it('a KMS under the key provider sev-snp bootstraps, is joined, and releases a k
   const policy = { osImages: [OS_IMAGE], kms: { mrAggregated: [measurement], allowAnyDevice: true } };
   p.write('policy.json', JSON.stringify(policy));
 
-  const first = await startKms(p.members(), p.at('policy.json'));
+  const ofFirst = createWorkspace();
+  const first = await startKms(p.members(), p.at('policy.json'), ofFirst);
   const { body: root } = await post(portOf(first), 'Bootstrap', { domain: 'localhost' });
   expect(root).toMatchObject({ measurement });
   await post(portOf(first), 'Finish', {});
   const source = `https://localhost:${await serving(first)}`;
 
   const second = await startKms(p.members(), p.at('policy.json'));
+  await openWindow(ofFirst);
   const joined = await post(portOf(second), 'Onboard', { source_url: source, domain: 'localhost' });
   expect(joined.body).toMatchObject({ k256_pubkey: root['k256_pubkey'] });
   await post(portOf(second), 'Finish', {});

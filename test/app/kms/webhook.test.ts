@@ -1,5 +1,4 @@
 import { createHash } from 'node:crypto';
-import { writeFileSync } from 'node:fs';
 import { createServer, type IncomingMessage, type Server, type ServerResponse } from 'node:http';
 import type { AddressInfo } from 'node:net';
 import { afterAll, beforeAll, beforeEach, describe, expect, it } from 'vitest';
@@ -7,14 +6,16 @@ import { SILENT } from '../../../src/lib/log/log.js';
 import {
   identityOf,
   RECORDED_AT,
-  RECORDED_TRUST,
   recordedCore,
   recordedKeyDirectory,
   vectorText,
   recordedClient,
 } from '../../support/recorded-kms.js';
 import { TlsClient } from '../../support/tls-client.js';
-import { Replica } from '../../support/kms/replica.js';
+import { developmentChipId } from '../../../src/simulator/snp/snp-machine.js';
+import { attestedClient, SEED } from '../../support/development-kms.js';
+import { app, snp } from '../../support/kms/callers.js';
+import { Replica, STANDALONE } from '../../support/kms/replica.js';
 
 interface RecordedWebhookCall {
   readonly method: string;
@@ -175,19 +176,16 @@ describe('the policy webhook', () => {
 
   it('is sent the same keys for SEV-SNP when the gate is open, the hash of the chip id for the device', async () => {
     const url = `http://127.0.0.1:${(webhook.address() as AddressInfo).port}`;
-    const minimum = kms.path('minimum.json');
-    writeFileSync(minimum, JSON.stringify([{ cpuid: '00a00f11', bootloader: 0, tee: 0, snp: 0, microcode: 0 }]));
-    const open = await Replica.start({
-      core: recordedCore(recordedKeyDirectory(), {
-        auth_api: { type: 'webhook', webhook: { url } },
-        sev_snp_key_release: true,
-        // The recorded chain names no revocation list.
-        attestation: { ...RECORDED_TRUST, sev_snp_tcb_requirements_file: minimum, insecure_skip_amd_revocation: true },
-      }),
-      overrides: { clock: () => RECORDED_AT },
-    });
-    const client = new TlsClient(open.port, identityOf(named('sev-snp').client_pem));
-    const answer = await client.call('GetAppKey', named('sev-snp').request);
+    // The recorded report has version 2, which names no CPU and so meets no minimum.
+    const core = {
+      auth_api: { type: 'webhook', webhook: { url } },
+      sev_snp_key_release: true,
+      image: { verify: false },
+    };
+    const open = await Replica.start({ core: { ...STANDALONE, ...core } });
+    const client = await attestedClient(open.port, snp());
+    received.length = 0;
+    const answer = await client.call('GetAppKey', { api_version: 1 });
     client.close();
     expect(answer.status).toBe(200);
     expect(Object.keys(answer.json())).toEqual([...Object.keys(named('tdx').answer), ...SINCE_THEN]);
@@ -196,10 +194,9 @@ describe('the policy webhook', () => {
     expect(Object.keys(sent)).toEqual([...Object.keys(named('tdx').webhook[0]?.body ?? {}), 'attestationMode']);
     expect(sent).toMatchObject({
       teeVariant: 'dstack-amd-sev-snp',
-      deviceId: createHash('sha256').update(Buffer.alloc(64, 0x33)).digest('hex'),
-      appId: 'a0'.repeat(20),
-      composeHash: 'c0'.repeat(32),
-      instanceId: '',
+      deviceId: createHash('sha256').update(developmentChipId(SEED, 'Genoa')).digest('hex'),
+      appId: app.appId.toString('hex'),
+      composeHash: app.composeHash.toString('hex'),
       tcbStatus: 'UpToDate',
       advisoryIds: [],
     });

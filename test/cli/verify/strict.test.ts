@@ -101,7 +101,10 @@ it('on the other platforms, demands what can be had there', async () => {
   expect((await verify(snp, snp.url, demands)).lines.at(-1)).toContain('Name a file with the minimum firmware');
   expect(await strictly(snp, { accept: ['unchecked-firmware'] })).toMatch(/^0 /);
   const { collateral } = snp.trust;
-  writeFileSync(String(collateral), readFileSync(String(collateral), 'utf8').replaceAll('/Genoa/crl', '/Genoa/withheld'));
+  writeFileSync(
+    String(collateral),
+    readFileSync(String(collateral), 'utf8').replaceAll('/Genoa/crl', '/Genoa/withheld'),
+  );
   expect(await strictly(snp, { accept: ['unchecked-firmware'] })).toMatch(/^3 UNDECIDED.*"unchecked-revocation"/);
   expect(await strictly(snp, { accept: ['unchecked-firmware', 'unchecked-revocation'] })).toMatch(/^0 /);
 });

@@ -199,7 +199,7 @@ describe('a full disk', () => {
     expect(said.map((text) => text.slice(0, 60))).toEqual(
       [
         'error: the next file of the audit log cannot be allocated: no',
-        'error: the audit log cannot be written: no key and no certif',
+        'error: the audit log cannot be written: no application gets ',
       ].map((text) => text.slice(0, 60)),
     );
     expect(audit.problem).toContain('ENOSPC');

@@ -198,7 +198,7 @@ export class FilePolicy implements AppAuthorizer, KeyNames {
         misplaced.length > 0
           ? misplaced
           : [...appDenialReasons(info, rules, entry), ...enclaveImageReasons(info, apps)],
-      imageAllowed: allowsImage(info, general, entry),
+      imageAllowed: misplaced.length === 0 && allowsImage(info, general, entry),
     };
   }
 }
