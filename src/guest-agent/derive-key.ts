@@ -3,7 +3,6 @@ import { ed25519Key } from '../lib/crypto/ed25519.js';
 import { hkdfChildrenOf } from '../lib/crypto/hkdf.js';
 import { secp256k1PublicKey } from '../lib/crypto/secp256k1.js';
 import { signPurpose } from '../lib/crypto/sign-message.js';
-import { invalidArgument } from '../lib/errors/service-error.js';
 import type { AppKeys } from '../client/app-keys.js';
 import { type KeyAlgorithm, parseKeyAlgorithm } from './key-algorithm.js';
 
@@ -53,16 +52,6 @@ export function createKeyDeriver({ k256Key, k256Signature }: Pick<AppKeys, 'k256
       return cache.getOrCreate(`${parsed}:${path.length}:${path}:${purpose}`, () => derive(path, purpose, parsed));
     },
   };
-}
-
-/**
- * The path of a request, which may have it in either field (spec/api.md section 1.4). Any text is valid, also an empty
- * one.
- * @throws ServiceError INVALID_ARGUMENT when both are given and differ
- */
-export function keyPath(path: string, name: string): string {
-  if (path !== '' && name !== '' && path !== name) throw invalidArgument('path and name are both given and differ');
-  return path === '' ? name : path;
 }
 
 /** 33 bytes compressed for secp256k1, 32 bytes for Ed25519. */

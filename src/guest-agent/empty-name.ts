@@ -11,8 +11,8 @@ const SHARED =
   'a call got the key of the empty name, which all calls without a name share: unless that is meant, move what it protects to a named key';
 
 /**
- * Logs the first call of each method that gets the key of the empty name. Proto3 cannot tell a missing string from an
- * empty one, so a generated client has no warning of its own. Data may lie under that key, so the call still gets it.
+ * Logs the first call of each method that gets the key of the empty name. prpc serves that key, since upstream's SDKs
+ * ask for it by default, and without a warning of their own.
  */
 export function loggingEmptyNames(ifDeclared: IfDeclared, log: Pick<Log, 'warn'>): GiveKey {
   const logged = new Set<KeyMethod>();

@@ -3,7 +3,7 @@ import type { Abortable } from '../lib/async/call-scheduler.js';
 import type { Caller, CallerEvidence } from './caller/caller.js';
 import type { TlsSession } from './caller/tls-session.js';
 
-/** The protocol of a call; for audit and metrics only, never for decisions. */
+/** The protocol of a call. It never decides who may call. */
 export type Door = 'connect' | 'grpc' | 'grpc-web' | 'prpc' | 'plain';
 
 /** Context of a call: everything a handler gets besides the message. */
@@ -56,6 +56,8 @@ export interface MethodOptions<O extends DescMessage> {
    * refused, since that field is misspelt (default: unknown fields are ignored).
    */
   readonly mainFields?: readonly string[];
+  /** A field that the proto reserves. A request that has it, by name or by number, is refused with `advice`. */
+  readonly refusedField?: { readonly name: string; readonly number: number; readonly advice: string };
   /**
    * Refuses every unknown, repeated or null field, and every parameter in the query, for a method that must not leave
    * part of a request unread. Implies `postOnly`.

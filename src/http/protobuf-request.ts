@@ -11,7 +11,7 @@ import type { UnreadData } from './unread-data.js';
  */
 export function decodeProtobuf<D extends DescMessage>(desc: D, body: Uint8Array, unread?: UnreadData): MessageShape<D> {
   let message: MessageShape<D>;
-  let unknown: number | null;
+  let unknown: readonly number[];
   try {
     message = fromBinary(desc, body, { readUnknownFields: false });
     unknown = checkTags(desc, body);
@@ -19,21 +19,22 @@ export function decodeProtobuf<D extends DescMessage>(desc: D, body: Uint8Array,
     const reason = error instanceof Error ? error.message : String(error);
     throw invalidArgument(`failed to decode Protobuf message: ${reason}`);
   }
+  for (const number of unknown) unread?.checkRefused(number);
   if (unread?.exact === true) checkExactBinary(desc, body);
-  else if (unknown !== null) unread?.checkNames(message, new Map([[String(unknown), null]]));
+  else if (unknown.length > 0) unread?.checkNames(message, new Map([[String(unknown[0]), null]]));
   return message;
 }
 
 /**
  * The library ignores the wire type of a known field, so the number 0 from a client with another schema would be the
- * empty name. Returns the first unknown field number.
+ * empty name. Returns the unknown field numbers.
  */
-function checkTags(desc: DescMessage, body: Uint8Array): number | null {
-  let unknown: number | null = null;
+function checkTags(desc: DescMessage, body: Uint8Array): number[] {
+  const unknown: number[] = [];
   for (const reader = new BinaryReader(body); reader.pos < reader.len;) {
     const [number, type] = reader.tag();
     const field = desc.fields.find((candidate) => candidate.number === number);
-    if (field === undefined) unknown ??= number;
+    if (field === undefined) unknown.push(number);
     else if (type !== wireTypeOf(field) && !(field.fieldKind === 'list' && type === WireType.LengthDelimited))
       throw new TypeError(`invalid wire type ${type} for ${field.name}`);
     reader.skip(type, number);

@@ -45,11 +45,13 @@ export class UnreadData {
   readonly #main: readonly DescField[];
   readonly #names: ReadonlySet<string>;
   readonly #givesEvidence: boolean;
+  readonly #refused: MethodOptions<never>['refusedField'];
 
-  constructor(method: DescMethodUnary, { mainFields = [], exact = false }: MethodOptions<never>) {
+  constructor(method: DescMethodUnary, { mainFields = [], exact = false, refusedField }: MethodOptions<never>) {
     const { input } = method;
     this.exact = exact;
     this.#method = method;
+    this.#refused = refusedField;
     this.#names = new Set(input.fields.map(({ name }) => name));
     this.#givesEvidence = method.output.fields.some(({ name }) => EVIDENCE.has(name));
     this.#main = input.fields.filter(({ name }) => mainFields.includes(name));
@@ -70,6 +72,7 @@ export class UnreadData {
       sent.get(field.name) ?? (camelCase ? sent.get(field.jsonName) : undefined);
     for (const [name, value] of sent) {
       if (this.#names.has(name)) continue;
+      this.checkRefused(name);
       lacksMain ??= this.#main.length > 0 && !hasAny(message, this.#main);
       const field = this.#fieldMeant(name);
       const refused =
@@ -89,12 +92,21 @@ export class UnreadData {
     const lacksMain = !hasAny(message, this.#main.length > 0 ? this.#main : fields);
     for (const [name, value] of askedIn(query)) {
       if (name === 'json' || (name === 'encoding' && value === 'hex')) continue;
+      this.checkRefused(name);
       const field = this.#fieldMeant(name);
       const isLost = this.#isBinding(name) && !this.#repeats(name, value, (read) => textOf(message, read));
       if (field === undefined ? !lacksMain && !isLost : value === textOf(message, field)) continue;
       const advice = field === undefined ? this.#takes() : `a POST takes ${field.name}`;
       throw invalidArgument(`parameter \`${name.slice(0, MAX_ECHO)}\` is not read: ${advice} in the body`);
     }
+  }
+
+  /** @param sent the name or the number of an unknown field */
+  checkRefused(sent: string | number): void {
+    if (this.#refused === undefined) return;
+    const { name, number, advice } = this.#refused;
+    if (typeof sent === 'number' ? sent === number : normalizedName(sent) === name)
+      throw invalidArgument(`${this.#method.name} has no field \`${name}\`: ${advice}`);
   }
 
   /** For methods without arguments, which ignore everything else. */

@@ -10,12 +10,12 @@ const MISTAKES = [
   [
     '/GetKey -d \'{"pat":"my-api-key"}\'',
     400,
-    'unknown field `pat`: GetKey takes path, purpose, algorithm, name, root_epoch, app_epoch, with_epochs',
+    'unknown field `pat`: GetKey takes path, purpose, algorithm, root_epoch, app_epoch, with_epochs',
   ],
   [
     '/GetKey?pat=my-api-key',
     400,
-    'unknown field `pat`: GetKey takes path, purpose, algorithm, name, root_epoch, app_epoch, with_epochs',
+    'unknown field `pat`: GetKey takes path, purpose, algorithm, root_epoch, app_epoch, with_epochs',
   ],
   ['/Attest -d \'{"reportData":"1234"}\'', 400, 'unknown field `reportData`: Attest takes report_data, challenge'],
   [
@@ -40,7 +40,7 @@ const MISTAKES = [
     400,
     'invalid type: string "app.example", expected a sequence at line 1 column 26 (field `alt_names`)',
   ],
-  ['/GetKey -d \'{"path":"a","name":"b"}\'', 400, 'path and name are both given and differ'],
+  ['/GetKey -d \'{"path":"a","name":"b"}\'', 400, "GetKey has no field `name`: write `path`. Upstream's agent ignores `name`, and would give one key for all names"],
   ['/GetQuote?report_data=hello', 400, 'report_data: Odd number of digits'],
   [
     '/Attest -d \'{"report_data":"EjSt"}\'',

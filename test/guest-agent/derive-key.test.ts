@@ -1,7 +1,7 @@
 import { describe, expect, it } from 'vitest';
 import { recoverSecp256k1, secp256k1PublicKey } from '../../src/lib/crypto/secp256k1.js';
 import { messageDigest, purposeDigest, SIGNED_MESSAGE_PREFIX } from '../../src/lib/crypto/sign-message.js';
-import { createKeyDeriver, keyPath } from '../../src/guest-agent/derive-key.js';
+import { createKeyDeriver } from '../../src/guest-agent/derive-key.js';
 import { bytes, errorCode, fixtureKeys, hex } from '../support/agent-fixture.js';
 
 const keys = fixtureKeys();
@@ -80,14 +80,5 @@ describe('createKeyDeriver', () => {
     expect(() => deriver.getKey({ path: '', purpose: '', algorithm })).toThrow(
       errorCode('ServiceError', 'INVALID_ARGUMENT') as Error,
     );
-  });
-});
-
-describe('keyPath', () => {
-  it('takes the path under either name', () => {
-    expect([keyPath('a', ''), keyPath('', 'a'), keyPath('a', 'a'), keyPath('', '')]).toEqual(['a', 'a', 'a', '']);
-  });
-  it('refuses two different ones', () => {
-    expect(() => keyPath('a', 'b')).toThrow(errorCode('ServiceError', 'INVALID_ARGUMENT') as Error);
   });
 });

@@ -83,7 +83,7 @@ async function overConnect(client: Client): Promise<void> {
 
 async function badInput(client: Client): Promise<void> {
   expectPrpcRefusal(await client.post('/GetQuote', { report_data: '00'.repeat(65) }), 'INVALID_ARGUMENT');
-  expectPrpcRefusal(await client.post('/GetKey', { path: 'a', name: 'b' }), 'INVALID_ARGUMENT');
+  expectPrpcRefusal(await client.post('/GetKey', { name: 'a' }), 'INVALID_ARGUMENT');
   expectPrpcRefusal(await client.post('/Sign', { algorithm: 'rsa', data: '' }), 'INVALID_ARGUMENT');
 }
 

@@ -1,7 +1,6 @@
 import { GuestAgent } from '../../../gen/dstack/guestagent/v1/guest_agent_pb.js';
 import type { EvidenceSource } from '../../attestation/evidence/evidence-source.js';
 import type { GpuSource } from '../../attestation/evidence/gpu-source.js';
-import { keyPath } from '../derive-key.js';
 import type { GiveKey } from '../empty-name.js';
 import type { EpochPathKeys } from '../epoch-keys.js';
 import type { GetToken } from '../identity/token-cache.js';
@@ -17,6 +16,7 @@ import type { CallScheduler } from '../../lib/async/call-scheduler.js';
 import { evidenceOptions } from '../../http/evidence-options.js';
 import { scheduled } from './scheduled.js';
 import { infoMessage } from './instance.js';
+import { assertNamed, TAKES_PATH } from './key-name.js';
 import type { BuildVersion } from '../../lib/files/build-version.js';
 import { getQuoteUrl } from './get-quote-url.js';
 import { metricsUrl, type MetricsText } from '../../http/rest/metrics-url.js';
@@ -59,13 +59,13 @@ export const GUEST_AGENT_ROWS: AgentRows<typeof GuestAgent, GuestAgentDependenci
     v0: 'served',
     rpc: ({ keys, giveKey, turns }) =>
       anonymous(
-        scheduled(turns, 'small', ({ path, name, purpose, algorithm, rootEpoch, appEpoch, withEpochs }) => {
-          const request = { path: keyPath(path, name), purpose, algorithm };
-          const derived = keys.getKey(request, { rootEpoch, appEpoch, withEpochs });
-          const key = giveKey('GuestAgent.GetKey', request.path, derived);
+        scheduled(turns, 'small', ({ path, purpose, algorithm, rootEpoch, appEpoch, withEpochs }, call) => {
+          assertNamed('path', path, call);
+          const derived = keys.getKey({ path, purpose, algorithm }, { rootEpoch, appEpoch, withEpochs });
+          const key = giveKey('GuestAgent.GetKey', path, derived);
           return key instanceof Promise ? key.then(keyResponse) : keyResponse(key);
         }),
-        { mainFields: ['path', 'name'], prpcAliases: ['getKey'] },
+        { ...TAKES_PATH, prpcAliases: ['getKey'] },
       ),
   },
 

@@ -3,6 +3,7 @@ import type { EpochDomainKeys } from '../epoch-keys.js';
 import { attestMachine } from '../attest-machine.js';
 import { attestGpu } from '../gpu-evidence.js';
 import { infoMessageV1 } from './instance.js';
+import { assertNamed } from './key-name.js';
 import { scheduled } from './scheduled.js';
 import type { GuestAgentDependencies } from './guest-agent.js';
 import { evidenceOptions } from '../../http/evidence-options.js';
@@ -31,7 +32,8 @@ export const GUEST_V1_ROWS: AgentRows<typeof DstackGuest, GuestV1Dependencies, I
     group: 'keys',
     rpc: ({ domainKeys, giveKey, turns }) =>
       anonymous(
-        scheduled(turns, 'small', ({ domain, algorithm, rootEpoch = null, appEpoch = null }) => {
+        scheduled(turns, 'small', ({ domain, algorithm, rootEpoch = null, appEpoch = null }, call) => {
+          assertNamed('domain', domain, call);
           const derived = domainKeys.getKey({ domain, algorithm, rootEpoch, appEpoch });
           const key = giveKey('DstackGuest.GetKey', domain, derived);
           return key instanceof Promise ? key.then(keyResponse) : keyResponse(key);

@@ -1,11 +1,12 @@
 import { Tappd } from '../../../gen/dstack/guestagent/v1/tappd_pb.js';
 import { invalidArgument } from '../../lib/errors/service-error.js';
-import { type KeyDeriver, keyPath } from '../derive-key.js';
+import type { KeyDeriver } from '../derive-key.js';
 import type { TaggedQuoter } from '../tagged-quote.js';
 import { evidenceOptions } from '../../http/evidence-options.js';
 import type { GuestAgentDependencies } from './guest-agent.js';
 import { scheduled } from './scheduled.js';
 import { infoMessage } from './instance.js';
+import { assertNamed, TAKES_PATH } from './key-name.js';
 import { anonymous, rpcs, type Served } from '../../http/rpcs.js';
 import { wantedCertificate } from './wanted-certificate.js';
 
@@ -24,20 +25,21 @@ export function tappdService({ keys, giveKey, tlsKeys, quoter, getInfo, build, t
       scheduled(turns, 'large', (request, call) => {
         const wanted = wantedCertificate(request);
         if (request.randomSeed) return tlsKeys.fresh(wanted, evidenceOptions(call));
+        assertNamed('path', request.path, call);
         return giveKey('Tappd.DeriveKey', request.path, tlsKeys.derived(request.path, wanted, evidenceOptions(call)));
       }),
       { mainFields: ['path'] },
     ),
 
     deriveK256Key: anonymous(
-      scheduled(turns, 'small', ({ path, name, purpose, algorithm, rootEpoch, appEpoch, withEpochs }) => {
+      scheduled(turns, 'small', ({ path, purpose, algorithm, rootEpoch, appEpoch, withEpochs }, call) => {
         if ((rootEpoch ?? appEpoch) !== undefined || withEpochs)
           throw invalidArgument('DeriveK256Key takes no epoch: use GetKey on dstack.sock');
-        const request = { path: keyPath(path, name), purpose, algorithm };
-        const { key, signatureChain } = keys.getKey(request);
-        return giveKey('Tappd.DeriveK256Key', request.path, { k256Key: key, k256SignatureChain: [...signatureChain] });
+        assertNamed('path', path, call);
+        const { key, signatureChain } = keys.getKey({ path, purpose, algorithm });
+        return giveKey('Tappd.DeriveK256Key', path, { k256Key: key, k256SignatureChain: [...signatureChain] });
       }),
-      { mainFields: ['path', 'name'] },
+      TAKES_PATH,
     ),
 
     tdxQuote: anonymous(

@@ -9,7 +9,6 @@ const V1 = { algorithm: 'ed25519' };
 it.each([
   ['GuestAgent.GetKey', 'dstackSock', '/GetKey', {}],
   ['GuestAgent.GetKey', 'dstackSock', '/v0/GetKey', {}],
-  ['GuestAgent.GetKey', 'dstackSock', '/dstack.guestagent.v1.GuestAgent/GetKey', {}],
   ['DstackGuest.GetKey', 'dstackSock', '/v1/GetKey', V1],
   ['Tappd.DeriveKey', 'tappdSock', '/prpc/DeriveKey', {}],
   ['Tappd.DeriveK256Key', 'tappdSock', '/prpc/DeriveK256Key', {}],
@@ -27,6 +26,22 @@ it.each([
   expect(logged()).toEqual([]);
   expect([await statusOf(body), await statusOf(body)]).toEqual([200, 200]);
   expect(logged()).toEqual([{ code: 'DSTACK_MISSING_VALUE', method }]);
+});
+
+it.each([
+  ['dstackSock', 'dstack.guestagent.v1.GuestAgent/GetKey', 'path', {}],
+  ['dstackSock', 'dstack.guest.v1.DstackGuest/GetKey', 'domain', V1],
+  ['tappdSock', 'dstack.guestagent.v1.Tappd/DeriveKey', 'path', {}],
+  ['tappdSock', 'dstack.guestagent.v1.Tappd/DeriveK256Key', 'path', {}],
+] as const)('gives a generated client on %s no key from %s without a %s', async (socket, method, field, body) => {
+  const { directory } = await startAgent();
+  const ask = (request: object) => call(directory[socket], `http://localhost/${method}`, request);
+  for (const request of [body, { ...body, [field]: '' }])
+    expect((await ask(request)).json).toMatchObject({
+      code: 'invalid_argument',
+      message: expect.stringContaining(`${field} is missing or empty`),
+    });
+  expect((await ask({ ...body, [field]: 'named' })).status).toBe(200);
 });
 
 it('logs no call that is refused because the empty name is not declared', async () => {

@@ -15,13 +15,6 @@ import { agentDirectory, call, clock, onSocket, startAgent, verifier } from '../
 import { readAppId } from '../../support/x509/app-extensions.js';
 
 describe('GetKey', () => {
-  it('takes name for path, and refuses two different ones', async () => {
-    const running = await startAgent();
-    const key = async (body: object): Promise<unknown> => (await onSocket(running, '/GetKey', body)).json['key'];
-    expect(await key({ name: 'a' })).toBe(await key({ path: 'a' }));
-    expect((await onSocket(running, '/GetKey', { path: 'a', name: 'b' })).json['code']).toBe('INVALID_ARGUMENT');
-  });
-
   it('answers over Connect and gRPC as over prpc', async () => {
     const { directory } = await startAgent();
     const nodeOptions = { createConnection: () => createConnection(directory.dstackSock) };

@@ -4,7 +4,7 @@ import { GetKeyArgsSchema, RawQuoteArgsSchema } from '../../../gen/dstack/guesta
 import { decodePrpcBinary } from '../../../src/http/prpc/decode-request.js';
 import { plain, refusal } from '../../support/http/message-of.js';
 
-const NO_KEY = { path: '', purpose: '', algorithm: '', name: '' };
+const NO_KEY = { path: '', purpose: '', algorithm: '' };
 const decode = (hex: string) => plain(decodePrpcBinary(GetKeyArgsSchema, Buffer.from(hex, 'hex')));
 
 it('reads proto3 bytes', () => {

@@ -16,7 +16,7 @@ import { decodePrpcJson, MAX_LIST_ITEMS } from '../../../src/http/prpc/decode-js
 import { MAX_JSON_DEPTH } from '../../../src/http/prpc/json-parse.js';
 import { plain, refusal } from '../../support/http/message-of.js';
 
-const NO_KEY = { path: '', purpose: '', algorithm: '', name: '' };
+const NO_KEY = { path: '', purpose: '', algorithm: '' };
 const NO_TLS_KEY = {
   subject: '',
   altNames: [],
@@ -49,7 +49,6 @@ describe('what a body may be', () => {
     ['fields by position', '["a","b","ed25519"]', { ...NO_KEY, path: 'a', purpose: 'b', algorithm: 'ed25519' }],
     ['some fields by position', '["a"]', { ...NO_KEY, path: 'a' }],
     ['no fields by position', '[]', NO_KEY],
-    ['the alias of path', '{"name":"n"}', { ...NO_KEY, name: 'n' }],
     ['a key of the object prototype', '{"__proto__":{"path":"x"},"constructor":1}', NO_KEY],
   ])('%s', (_, body, expected) => {
     expect(plain(decodePrpcJson(GetKeyArgsSchema, body))).toEqual(expected);

@@ -15,7 +15,7 @@ import { decodePrpcQuery } from '../../../src/http/prpc/decode-query.js';
 import { MAX_QUERY_FIELDS } from '../../../src/http/prpc/query-tree.js';
 import { plain, refusal } from '../../support/http/message-of.js';
 
-const NO_KEY = { path: '', purpose: '', algorithm: '', name: '' };
+const NO_KEY = { path: '', purpose: '', algorithm: '' };
 
 describe('text', () => {
   it.each([

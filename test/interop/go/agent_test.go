@@ -33,7 +33,7 @@ func TestGuestAgent(t *testing.T) {
 		check(t, w.name+" GuestAgent.Version and Info", func(t *testing.T) { describesItself(t, agent, s) })
 		check(t, w.name+" GuestAgent.GetKey: the key all clients agree on", func(t *testing.T) { givesKey(t, agent, s) })
 		check(t, w.name+" GuestAgent.GetKey: an unknown algorithm is INVALID_ARGUMENT", func(t *testing.T) {
-			_, err := agent.GetKey(context.Background(), connect.NewRequest(&pb.GetKeyArgs{Algorithm: "rsa"}))
+			_, err := agent.GetKey(context.Background(), connect.NewRequest(&pb.GetKeyArgs{Path: "a", Algorithm: "rsa"}))
 			refusedWith(t, err, connect.CodeInvalidArgument, "INVALID_ARGUMENT")
 		})
 		check(t, w.name+" GuestAgent.GetQuote: the challenge is in the quote", func(t *testing.T) { quotes(t, agent) })
@@ -62,7 +62,7 @@ func describesItself(t *testing.T, agent guestagentv1connect.GuestAgentClient, s
 }
 
 func givesKey(t *testing.T, agent guestagentv1connect.GuestAgentClient, s system) {
-	for _, args := range []*pb.GetKeyArgs{{Path: s.KeyName}, {Name: s.KeyName}, {Path: s.KeyName, Algorithm: "ed25519"}} {
+	for _, args := range []*pb.GetKeyArgs{{Path: s.KeyName}, {Path: s.KeyName, Algorithm: "ed25519"}} {
 		answer, err := agent.GetKey(context.Background(), connect.NewRequest(args))
 		must(t, err)
 		equal(t, hex.EncodeToString(answer.Msg.Key), s.ExpectedKey)

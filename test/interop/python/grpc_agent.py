@@ -36,13 +36,12 @@ def _keys(agent: GuestAgentStub, system: dict) -> None:
     name = system["keyName"]
     with check("gRPC GuestAgent.GetKey: the key all clients agree on"):
         equal(agent.GetKey(pb.GetKeyArgs(path=name), timeout=5).key.hex(), system["expectedKey"])
-        equal(agent.GetKey(pb.GetKeyArgs(name=name), timeout=5).key.hex(), system["expectedKey"])
     with check("gRPC GuestAgent.GetKey: the signature chain leads to the KMS root"):
         answer = agent.GetKey(pb.GetKeyArgs(path=name, purpose="interop"), timeout=5)
         root = chain_root(list(answer.signature_chain), "interop", public_key_of(answer.key), bytes.fromhex(system["appId"]))
         equal(root.hex(), system["kmsRootPublicKey"])
     with check("gRPC GuestAgent.GetKey: an unknown algorithm is INVALID_ARGUMENT"):
-        error = raises(grpc.RpcError, lambda: agent.GetKey(pb.GetKeyArgs(algorithm="rsa"), timeout=5))
+        error = raises(grpc.RpcError, lambda: agent.GetKey(pb.GetKeyArgs(path="a", algorithm="rsa"), timeout=5))
         equal(error.code(), grpc.StatusCode.INVALID_ARGUMENT)
         equal(detail_code(error), "INVALID_ARGUMENT")
 
