@@ -29,7 +29,6 @@ class Service(ThreadingHTTPServer):
         agent = DstackClient()
         self.key = agent.get_key("my-api-key")
         domain = settings.get("DOMAIN", "localhost")
-        # The key of a certificate with usage_ra_tls can fetch all keys of the application, unless the KMS binds sessions.
         tls = agent.get_tls_key(subject=domain, alt_names=[domain], usage_ra_tls=settings.get("ATTESTED_TLS") == "true")
         certificate = Path(folder, "server.crt")
         certificate.write_text("\n".join(tls.certificate_chain))

@@ -7,7 +7,7 @@ services:
       API_TOKEN: ${API_TOKEN}
       GREETING: hello
       DOMAIN: localhost
-      # Only where the KMS requires session binding: the key of an attested certificate can fetch all keys otherwise.
+      # Not on SEV-SNP or under upstream's KMS, where the key of an attested certificate can fetch all keys.
       ATTESTED_TLS: 'false'
     ports:
       - '8443:8443'

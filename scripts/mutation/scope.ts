@@ -25,6 +25,22 @@ export const KEY_AREAS: Readonly<Record<string, Area>> = {
       'test/app/kms/root-rescue.test.ts',
     ],
   },
+  proof: {
+    sources: [
+      'src/kms/admission/check-proof.ts',
+      'src/attestation/evidence/ordered.ts',
+      'src/attester/ordered-evidence.ts',
+      'src/lib/crypto/key-proof.ts',
+      'src/client/prove.ts',
+      'src/guest-agent/provisioning/end-boot.ts',
+    ],
+    tests: [
+      'test/kms/keys/specified-vectors.test.ts',
+      'test/client/prove.test.ts',
+      'test/kms/admission/check-proof.test.ts',
+      'test/guest-agent/provisioning/end-boot.test.ts',
+    ],
+  },
   'image checks': {
     sources: [
       'src/kms/admission/{verify-image,seen-images}.ts',

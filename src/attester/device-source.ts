@@ -13,7 +13,7 @@ export interface DeviceOperations {
    * Gets its own copy of the 64 bytes of report data. Needs a time limit of its own: the device counts as busy until
    * the promise settles.
    */
-  readonly attest: (reportData: Buffer) => Promise<Attestation>;
+  readonly attest: (reportData: Buffer, nonce: Uint8Array | null) => Promise<Attestation>;
   /** Gets a checked copy of the request. Needs a time limit like `attest`. Null where there is no NSM. */
   readonly nsmDocument: ((request: NsmRequest) => Promise<Uint8Array>) | null;
   readonly emitEvent: EvidenceSource['emitEvent'];
@@ -47,7 +47,7 @@ export function createDeviceSource(
       if (reportData.length !== REPORT_DATA_LENGTH)
         throw new TypeError(`reportData must be ${REPORT_DATA_LENGTH} bytes, not ${reportData.length}`);
       const bound = Buffer.from(reportData);
-      return inTurn(() => attest(bound), options);
+      return inTurn(() => attest(bound, options?.nonce ?? null), options);
     },
     nsmDocument:
       nsmDocument === null

@@ -45,8 +45,8 @@ export function createNsmEvidenceSource(options: NsmDeviceOptions): EvidenceSour
     return decodeAttestationAnswer(await native.nsmRequest({ devicePath, request, deadlineMs: deviceDeadlineMs }));
   }
 
-  async function attest(reportData: Buffer): Promise<Attestation> {
-    const nsmQuote = await nsmDocument({ userData: reportData, nonce: null, publicKey: null });
+  async function attest(reportData: Buffer, nonce: Uint8Array | null): Promise<Attestation> {
+    const nsmQuote = await nsmDocument({ userData: reportData, nonce, publicKey: null });
     const { userData, config } = describe(nsmQuote);
     if (userData === null || !reportData.equals(userData)) {
       throw deviceFailed('the NSM signed other user data than it was given');

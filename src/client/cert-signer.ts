@@ -17,6 +17,8 @@ export interface CertificateRequest extends WantedCertificate {
   readonly key: P256Key;
   /** Makes full evidence over the key (`ratls-cert`). A hardware quote is made only when the signer calls it. */
   readonly attest: () => Promise<Attestation>;
+  /** For that evidence, where the certificate is to get keys from a KMS. */
+  readonly proof?: Uint8Array | null;
 }
 
 /** Port: signs the application's certificates, with the application's own CA or by asking the KMS. */

@@ -1,15 +1,18 @@
 // Programs in JavaScript have no compiler to stop these mistakes.
+import { isUint8Array } from 'node:util/types';
 import type { TlsKeyOptions } from '../../sdk/typescript/src/messages.js';
 import {
   checkTimeout,
   type OptionRules,
   readCertificateOptions,
+  readEpochs,
   readOptions,
   warnOnce,
 } from '../../sdk/typescript/src/options.js';
 import type { AppraisalPolicy } from '../attestation/appraisal/policy.js';
 import { readTcbPolicy } from '../attestation/appraisal/tcb-policy.js';
 import type { TrustRoots } from '../attestation/trust-roots.js';
+import { PROOF_KEY_NAME, type ProofKey } from '../lib/crypto/key-proof.js';
 import { ConfigError } from '../lib/errors/config-error.js';
 import { readOrThrow } from '../lib/errors/format-error.js';
 import type { DstackKmsOptions } from './options.js';
@@ -33,6 +36,8 @@ const OPTIONS: OptionRules<DstackKmsOptions> = {
     insecureAllowUnpinnedKms: 'literal',
     insecureAllowUnattestedKms: 'literal',
     attest: 'plain',
+    proofKey: 'plain',
+    proofEpochs: 'plain',
     proxy: 'plain',
     appId: 'vital',
     sysConfigFile: 'plain',
@@ -81,6 +86,20 @@ export function checkOptions(given: DstackKmsOptions): DstackKmsOptions {
     insecureAllowUnattestedKms: readFlag('insecureAllowUnattestedKms', options.insecureAllowUnattestedKms),
     tcb: appraisalOf(readOptions<Partial<AppraisalPolicy>>('tcb of DstackKms', options.tcb ?? {}, TCB, invalid)),
   };
+}
+
+/** @throws ConfigError */
+export function readProofKey({ proofKey, proofEpochs }: DstackKmsOptions): ProofKey | null {
+  if (proofKey === undefined) {
+    if (proofEpochs === undefined) return null;
+    throw invalid('proofEpochs needs proofKey');
+  }
+  if (!isUint8Array(proofKey) || proofKey.length !== 32)
+    throw invalid(`proofKey must be the 32 bytes that the guest agent's GetKey gives for ${PROOF_KEY_NAME}`);
+  const { rootEpoch = 0, appEpoch = 0 } = readEpochs('proofEpochs', proofEpochs ?? {}, invalid);
+  if ([rootEpoch, appEpoch].some((epoch) => typeof epoch !== 'number' || epoch >>> 0 !== epoch))
+    throw invalid('proofEpochs takes whole numbers, as in { rootEpoch: 1, appEpoch: 0 }');
+  return { key: Uint8Array.from(proofKey), rootEpoch, appEpoch };
 }
 
 function appraisalOf({ measurements, insecureAllowDebug, ...tcb }: Partial<AppraisalPolicy>): Partial<AppraisalPolicy> {

@@ -12,7 +12,7 @@ const P256 = { name: 'ECDSA', namedCurve: 'P-256' };
  * (notes/kms.md section 5). PEM.
  */
 export async function issueClientCertificate(
-  { spki, attestation, validity }: RaClientCertificate,
+  { spki, attestation, validity, proof }: RaClientCertificate,
   { tempCaCert, tempCaKey }: TempCa,
 ): Promise<string> {
   // @peculiar/x509 needs the polyfill. Both are loaded only here, since they take 20 MB.
@@ -34,6 +34,7 @@ export async function issueClientCertificate(
       ...(keyId === undefined ? [] : [new x509.AuthorityKeyIdentifierExtension(keyId)]),
       new x509.KeyUsagesExtension(x509.KeyUsageFlags.digitalSignature, true),
       new x509.Extension(DSTACK_OID.attestation, false, Uint8Array.from(octetString(attestation))),
+      ...(proof ? [new x509.Extension(DSTACK_OID.proof, false, Uint8Array.from(octetString(proof)))] : []),
     ],
   });
   return certificate.toString('pem');

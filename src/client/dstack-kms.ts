@@ -2,7 +2,9 @@ import { randomBytes } from 'node:crypto';
 import { isUint8Array } from 'node:util/types';
 import { TlsKey, type TlsKeyOptions } from '../../sdk/typescript/src/index.js';
 import { STRICT_POLICY } from '../attestation/appraisal/policy.js';
+import type { Attestation } from '../attestation/evidence/attestation.js';
 import type { EvidenceSource } from '../attestation/evidence/evidence-source.js';
+import { ORDERED_NONCE } from '../attestation/evidence/ordered.js';
 import { publicServices } from '../attestation/public-services.js';
 import { vendorRoots } from '../attestation/roots/vendor-roots.js';
 import type { TrustRoots } from '../attestation/trust-roots.js';
@@ -20,7 +22,7 @@ import { EvidenceSourceError } from '../lib/errors/evidence-source-error.js';
 import { tryRead } from '../lib/errors/format-error.js';
 import { formatAppKeys } from './app-keys.js';
 import { asFetch } from './as-fetch.js';
-import { checkCertificateOptions, checkOptions, invalid } from './check-arguments.js';
+import { checkCertificateOptions, checkOptions, invalid, readProofKey } from './check-arguments.js';
 import { HttpClient } from '../http/client/client.js';
 import type { EpochOptions, KeyWithEpochs } from './key-epochs.js';
 import { attestedCsr } from './kms-cert-signer.js';
@@ -34,6 +36,7 @@ import { parsePemChain } from '../lib/x509/pem.js';
 import { issueClientCertificate } from './client-certificate.js';
 import { type LaunchConfig, launchConfigOf, readLaunchConfig } from './launch-config.js';
 import type { DstackKmsOptions } from './options.js';
+import { type Prove, proofForCertificate, proveWith } from './prove.js';
 import { provisionFromKms } from './provision.js';
 import {
   checkFormattedName,
@@ -63,6 +66,7 @@ const NO_APP_ID =
 export class DstackKms {
   readonly #evidence: Pick<EvidenceSource, 'attest'>;
   readonly #vmConfig: string;
+  readonly #prove: Prove;
   readonly #replicas: KmsReplicas<KmsClient>;
   #callers = 0;
   #unwanted = new AbortController();
@@ -75,7 +79,8 @@ export class DstackKms {
       warnOfMissingValue(NO_APP_ID, DstackKms);
     this.#evidence = ownEvidence(options);
     this.#vmConfig = options.vmConfig ?? '';
-    const clock = (): number => Date.now() / 1000;
+    const proofKey = readProofKey(options);
+    this.#prove = proveWith(() => proofKey);
     const openTransport = proxyRoute(namedProxy(options.proxy), process.env);
     const shared = {
       evidence: this.#evidence,
@@ -92,6 +97,7 @@ export class DstackKms {
       launchTicket: options.launchTicket ?? '',
       gpuBootRecord: deviceGpus().bootRecord,
       issueCertificate: issueClientCertificate,
+      prove: this.#prove,
       clock,
       random,
       openTransport,
@@ -148,9 +154,7 @@ export class DstackKms {
     checkSurplus('getTlsKey(options)', arguments, 1, SHAPES.certificate, invalid);
     const options = checkCertificateOptions(given);
     const key = randomP256Key(random);
-    const { csr, signature } = await attestedCsr({
-      key,
-      attest: () => this.#evidence.attest(certificateReportData(key.spki)),
+    const wanted = {
       subject: options.subject ?? '',
       altNames: options.altNames ?? [],
       serverAuth: options.usageServerAuth ?? true,
@@ -159,8 +163,13 @@ export class DstackKms {
       embedAppInfo: options.withAppInfo ?? false,
       notBefore: options.notBefore === undefined ? null : BigInt(options.notBefore),
       notAfter: options.notAfter === undefined ? null : BigInt(options.notAfter),
-    });
-    const chain = await this.#ask((kms) => kms.signCert(csr, signature, this.#vmConfig));
+    };
+    // In an enclave, the nonce keeps a server's key from getting the application's keys.
+    const marked = wanted.serverAuth ? { nonce: ORDERED_NONCE } : {};
+    const attest = (): Promise<Attestation> => this.#evidence.attest(certificateReportData(key.spki), marked);
+    const { csr, signature } = await attestedCsr({ ...wanted, key, attest });
+    const proof = await proofForCertificate(key, wanted, this.#prove, clock());
+    const chain = await this.#ask((kms) => kms.signCert(csr, signature, this.#vmConfig, undefined, proof));
     return new TlsKey(p256KeyToPem(key), chain);
   }
 
@@ -192,6 +201,10 @@ export class DstackKms {
 }
 
 demandAwait(DstackKms.prototype, ['getKey', 'getKeyWithEpochs', 'getTlsKey', 'getAppKeys']);
+
+function clock(): number {
+  return Date.now() / 1000;
+}
 
 function random(length: number): Uint8Array {
   return Uint8Array.from(randomBytes(length));

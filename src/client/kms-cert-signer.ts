@@ -15,7 +15,7 @@ export function createKmsCertSigner(replicas: KmsReplicas<Pick<KmsClient, 'signC
     async sign(request, signal) {
       const { csr, signature } = await attestedCsr(request);
       try {
-        return await replicas.ask((kms) => kms.signCert(csr, signature, vmConfig, signal), signal);
+        return await replicas.ask((kms) => kms.signCert(csr, signature, vmConfig, signal, request.proof), signal);
       } catch (cause) {
         throw forCaller(cause);
       }

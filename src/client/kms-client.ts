@@ -46,7 +46,7 @@ export interface KmsClient extends KmsKeySource {
   /**
    * PEM chain, leaf first (notes/kms.md section 13.6), from any KMS under a root known beforehand. `csr` is version 2.
    */
-  signCert(csr: Uint8Array, signature: Uint8Array, vmConfig: string, signal?: AbortSignal): Promise<readonly string[]>;
+  signCert(csr: Uint8Array, signature: Uint8Array, vmConfig: string, signal?: AbortSignal, proof?: Uint8Array | null): Promise<readonly string[]>;
   /** These trust the KMS as `signCert` does. Their messages are written and read in guest-agent/. */
   getMeta(signal: AbortSignal): Promise<ResponseOf<'GetMeta'>>;
   getSealedEnvPubKey(appId: Uint8Array, signal: AbortSignal): Promise<ResponseOf<'GetSealedEnvPubKey'>>;
@@ -234,12 +234,13 @@ export function createKmsClient(options: KmsClientOptions): KmsClient {
       const response = (await ask({ method: 'GetKey', body: { name, ...(await forKeys(epochs)) } })).fields;
       return { key: response.hex('key', 32), ...checkEpochs(response, epochs) };
     },
-    async signCert(csr, signature, vmConfig, signal) {
+    async signCert(csr, signature, vmConfig, signal, proof) {
       const request: RequestOf<'SignCert'> = {
         api_version: 2,
         csr: hex(csr),
         signature: hex(signature),
         vm_config: vmConfig,
+        proof: proof ? hex(proof) : undefined,
       };
       const response = await askForAnchors(
         await certify('SignCert', request, signal),

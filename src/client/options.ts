@@ -1,6 +1,7 @@
 import type { AppraisalPolicy } from '../attestation/appraisal/policy.js';
 import type { Sources } from '../attestation/sources.js';
 import type { TrustRoots } from '../attestation/trust-roots.js';
+import type { EpochOptions } from './key-epochs.js';
 
 export interface DstackKmsOptions {
   /**
@@ -22,6 +23,13 @@ export interface DstackKmsOptions {
    * Default: evidence from the machine's TEE device.
    */
   readonly attest?: (reportData: Uint8Array, signal?: AbortSignal) => Promise<Uint8Array>;
+  /**
+   * The application's key named `dstack/kms-proof-v1`, 32 bytes, from the guest agent. A KMS demands it on a machine that
+   * has booted, and wherever an agent makes the evidence.
+   */
+  readonly proofKey?: Uint8Array;
+  /** The epochs of that key. Default: 0 and 0. */
+  readonly proofEpochs?: EpochOptions;
   /**
    * HTTP proxy that opens tunnels to the KMS and to collateral services: `vsock://3:3128` for the parent instance of a
    * Nitro Enclave, `http://host:port` or `unix:/path`. Default: HTTPS_PROXY or ALL_PROXY of the environment.

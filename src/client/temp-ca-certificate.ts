@@ -12,6 +12,7 @@ import { certificatePem } from '../lib/x509/pem.js';
 import { issueRaClient, RA_CLIENT_NAME, type RaClientCertificate } from '../lib/x509/profiles.js';
 import { defaultValidity } from '../lib/x509/validity.js';
 import { onlyRoot } from './kms-server-trust.js';
+import type { Prove } from './prove.js';
 
 /** The CA that signs client certificates, and the root of the same KMS; all PEM. */
 export interface TempCa {
@@ -43,6 +44,8 @@ export interface ClientCertificateOptions {
   readonly evidence: Pick<EvidenceSource, 'attest'>;
   /** Issues the certificate, PEM. Default: our own code. */
   readonly issueCertificate?: (request: RaClientCertificate, tempCa: TempCa) => Promise<string>;
+  /** Missing for a caller that has no keys yet. */
+  readonly prove?: Prove | undefined;
   /** Unix seconds. */
   readonly clock: () => number;
   readonly random: (length: number) => Uint8Array;
@@ -51,12 +54,14 @@ export interface ClientCertificateOptions {
 /** Makes a client certificate with fresh evidence, signed by the temporary CA, or by itself without one. */
 export async function makeClientCertificate(
   tempCa: TempCa | null,
-  { evidence, issueCertificate = issueUnderTempCa, clock, random }: ClientCertificateOptions,
+  { evidence, issueCertificate = issueUnderTempCa, prove, clock, random }: ClientCertificateOptions,
 ): Promise<ClientCertificate & { readonly own: Attestation }> {
   const validity = defaultValidity(clock());
   const key = randomP256Key(random);
-  const own = stripForCertificate(await evidence.attest(certificateReportData(key.spki)));
-  const request = { spki: key.spki, attestation: encodeAttestation(own), validity };
+  const reportData = certificateReportData(key.spki);
+  const own = stripForCertificate(await evidence.attest(reportData));
+  const proof = await prove?.(reportData, BigInt(validity.notAfter));
+  const request = { spki: key.spki, attestation: encodeAttestation(own), validity, proof };
   const cert =
     tempCa === null
       ? certificatePem(issueRaClient(request, issuerOf(RA_CLIENT_NAME, key)))

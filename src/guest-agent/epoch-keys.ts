@@ -1,8 +1,10 @@
 import { BoundedMap } from '../lib/async/bounded-map.js';
 import { perObject } from '../lib/async/per-object.js';
 import { Recent } from '../lib/async/recent.js';
+import { proofKeyOf } from '../lib/crypto/key-proof.js';
 import { invalidArgument } from '../lib/errors/service-error.js';
 import type { AppKeys } from '../client/app-keys.js';
+import { type Prove, proveWith } from '../client/prove.js';
 import { type AppKey, createKeyDeriver, type KeyRequest } from './derive-key.js';
 import { createDomainKeyDeriver, type DomainKey, type DomainKeyRequest } from './domain-key.js';
 
@@ -27,6 +29,11 @@ const stated = ({ rootEpoch = 0, appEpoch = 0 }: EpochKeys): EpochPair => ({ roo
 /** @throws ServiceError NOT_READY while they are unknown */
 export async function bootEpochs(boot: EpochKeys): Promise<EpochPair> {
   return boot.epochSearch?.find() ?? stated(boot);
+}
+
+/** Proves with the keys of the boot. While their epochs are unknown there is no proof, which only some calls need. */
+export function proverOf(boot: EpochKeys): Prove {
+  return proveWith(() => bootEpochs(boot).then((epochs) => proofKeyOf(boot.k256Key, epochs), () => null));
 }
 
 async function orBootEpochs(boot: EpochKeys, rootEpoch?: number | null, appEpoch?: number | null): Promise<EpochPair> {

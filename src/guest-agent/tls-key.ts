@@ -5,7 +5,8 @@ import { certificateReportData } from '../lib/crypto/report-data.js';
 import { invalidArgument } from '../lib/errors/service-error.js';
 import { withContext } from '../lib/errors/with-context.js';
 import { LAST_SECOND } from '../lib/x509/validity.js';
-import type { CertSigner, WantedCertificate } from '../client/cert-signer.js';
+import type { CertificateRequest, CertSigner, WantedCertificate } from '../client/cert-signer.js';
+import { type Prove, proofForCertificate } from '../client/prove.js';
 
 /** A key with its certificate chain, as returned by GetTlsKey and Tappd.DeriveKey. */
 export interface TlsKey {
@@ -18,7 +19,7 @@ export interface TlsKey {
 export interface TlsKeys {
   /** A new random key. @throws ServiceError INVALID_ARGUMENT, and as the signer */
   fresh(wanted: WantedCertificate, options?: EvidenceOptions): Promise<TlsKey>;
-  /** The key derived for `path`, the same at every call (spec/key-release.md section 4.1). */
+  /** The key derived for `path`, the same at every call (spec/key-release.md section 4.1). It never gets a proof. */
   derived(path: string, wanted: WantedCertificate, options?: EvidenceOptions): Promise<TlsKey>;
 }
 
@@ -28,14 +29,16 @@ export interface TlsKeysOptions {
   /** The application's secp256k1 key, 32 bytes, from which keys are derived. */
   readonly k256Key: Uint8Array;
   readonly random: (length: number) => Uint8Array;
+  /** Missing where no certificate is to get keys from a KMS. */
+  readonly proofs?: { readonly prove: Prove; readonly clock: () => number };
 }
 
 const MAX_SUBJECT = 1024;
 const MAX_ALT_NAMES = 256;
 const MAX_ALT_NAME = 255;
 
-export function createTlsKeys({ evidence, signer, k256Key, random }: TlsKeysOptions): TlsKeys {
-  const certified = async (key: P256Key, wanted: WantedCertificate, options?: EvidenceOptions): Promise<TlsKey> => {
+export function createTlsKeys({ evidence, signer, k256Key, random, proofs }: TlsKeysOptions): TlsKeys {
+  const certified = async (key: P256Key, wanted: WantedCertificate & Pick<CertificateRequest, 'proof'>, options?: EvidenceOptions): Promise<TlsKey> => {
     const attest = async (): ReturnType<EvidenceSource['attest']> => {
       try {
         return await evidence.attest(certificateReportData(key.spki), options);
@@ -51,7 +54,9 @@ export function createTlsKeys({ evidence, signer, k256Key, random }: TlsKeysOpti
   return {
     async fresh(wanted, options) {
       checkWanted(wanted);
-      return certified(randomP256Key(random), wanted, options);
+      const key = randomP256Key(random);
+      const proof = proofs ? await proofForCertificate(key, wanted, proofs.prove, proofs.clock()) : null;
+      return certified(key, { ...wanted, proof }, options);
     },
     async derived(path, wanted, options) {
       checkWanted(wanted);

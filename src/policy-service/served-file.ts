@@ -90,8 +90,9 @@ export class ServedFile {
 
   async #decide(question: Question, entry: AppRules | string | undefined): Promise<object> {
     try {
-      // A KMS refuses a member of `allowed` that it does not know. The revision stands beside it.
-      return { allowed: { ...(await this.#authorize(question)), policyRevision: undefined } };
+      // A KMS refuses a member of `allowed` that it does not know, so the revision and later members stand beside it.
+      const { policyRevision: _revision, insecureKeysWithoutProof, ...allowed } = await this.#authorize(question);
+      return { allowed, insecureKeysWithoutProof };
     } catch (error) {
       if (error instanceof MalformedRules && typeof entry === 'string') return { malformed: malformedFields(entry) };
       if (!isDenial(error)) throw error;
@@ -169,6 +170,8 @@ const NEEDED_KMS: Readonly<Record<keyof AppRules, 'any' | '0.3' | '0.4' | '0.5'>
   gcpProjects: 'any',
   launchTickets: 'any',
   currentAppEpoch: 'any',
+  // An older KMS demands no proof.
+  insecureKeysWithoutProof: 'any',
   requireSessionBinding: '0.3',
   identityNames: '0.3',
   tokenAudiences: '0.3',

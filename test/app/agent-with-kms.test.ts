@@ -218,7 +218,8 @@ describe('agents and their KMS, both attested', () => {
       clock: () => Date.now() / 1000,
       environment: {},
     });
-    const first = await started(files, createGuestAgentApp(config, { platform: machine }));
+    const overrides = { platform: machine, proofKeyFile: join(files.path, 'proof-key.json') };
+    const first = await started(files, createGuestAgentApp(config, overrides));
     const { key } = await call(first, 'GetKey', { path: 'wallet' });
     expect(await call(first, 'EmitEvent', { event: 'long', payload: 'ff'.repeat(60 * 1024) })).toMatchObject({
       code: 'INVALID_ARGUMENT',
@@ -238,7 +239,7 @@ describe('agents and their KMS, both attested', () => {
     const chain = made['certificate_chain'] as string[];
     expect(await shown(String(made['key']), chain)).toEqual(new X509Certificate(chain[0] ?? '').raw);
     await first.app.stop(1000);
-    const again = await started(files, createGuestAgentApp(config, { platform: machine }));
+    const again = await started(files, createGuestAgentApp(config, overrides));
     expect((await call(again, 'GetKey', { path: 'wallet' }))['key']).toBe(key);
   });
 

@@ -18,7 +18,7 @@ import { createDevelopmentCollateral } from '../../src/simulator/tdx/tdx-collate
 import { createDevelopmentTdxPki } from '../../src/simulator/tdx/tdx-pki.js';
 import { createDevelopmentTdx } from '../../src/simulator/tdx/tdx-platform.js';
 import { parseCertificate } from '../../src/lib/x509/certificate.js';
-import { readEvidence } from '../../src/lib/x509/dstack-extensions.js';
+import { readEvidence, readProof } from '../../src/lib/x509/dstack-extensions.js';
 import { parsePemChain } from '../../src/lib/x509/pem.js';
 import { bytes, hex } from '../support/agent-fixture.js';
 import { SEED } from '../support/agent-directory.js';
@@ -46,6 +46,7 @@ let url = '';
 let root = '';
 /** The guest agent of an application with keys from this KMS. */
 let agent: DstackClient;
+let proofKey: Uint8Array;
 
 beforeAll(async () => {
   writeFileSync(join(directory, 'seed'), SEED);
@@ -74,6 +75,7 @@ beforeEach(async () => {
   const compose = { key_provider: 'kms', key_provider_id: spkiOf(root) };
   const { directory: files } = await startAgent({ kmsUrls: [url], withKeys: false, compose }, {}, { verifier });
   agent = new DstackClient(files.dstackSock);
+  proofKey = await agent.getKey('dstack/kms-proof-v1');
 });
 
 function spkiOf(pem: string): string {
@@ -85,7 +87,7 @@ function spkiOf(pem: string): string {
 function program(options: Partial<DstackKmsOptions> = {}, Kms = DstackKms): DstackKms {
   const attest = async (reportData: Uint8Array): Promise<Uint8Array> =>
     bytes((await agent.attest(reportData)).attestation);
-  return new Kms({ urls: [url], root, attest, trustRoots, sources: { ...NO_SOURCES, collateral }, ...options });
+  return new Kms({ urls: [url], root, attest, proofKey, trustRoots, sources: { ...NO_SOURCES, collateral }, ...options });
 }
 
 describe('DstackKms', () => {
@@ -94,6 +96,35 @@ describe('DstackKms', () => {
     expect(key).toBe(hex(await agent.getKey('my-api-key')));
     expect(hex(await program({ root: spkiOf(root) }).getKey('my-api-key'))).toBe(key);
     expect(hex(await program({ bindSession: true }).getKey('my-api-key'))).toBe(key);
+  });
+
+  it('gets no key without the proof key and its epochs, and takes nothing else for them', async () => {
+    for (const [options, text] of [
+      [{ proofKey: undefined }, 'needs a proof'],
+      [{ proofEpochs: { appEpoch: 1 } }, 'root epoch 0 and app epoch 1'],
+    ] as const)
+      await expect(program(options as object).getKey('a')).rejects.toMatchObject({
+        kmsCode: 'UNAUTHORIZED',
+        message: expect.stringContaining(text),
+      });
+    expect(await program({ proofEpochs: proofKey as object }).getKey('a')).toHaveLength(32);
+    for (const wrong of [
+      { proofKey: hex(proofKey) },
+      { proofKey: proofKey.subarray(1) },
+      { proofKey: undefined, proofEpochs: {} },
+      { proofEpochs: { rootEpoch: '1' } },
+      { proofEpochs: { appEpoch: -1 } },
+    ])
+      expect(() => program(wrong as object)).toThrow(/proofKey|proofEpochs/);
+  });
+
+  it("gives a client's certificate a proof, and a server's none", async () => {
+    const proofOf = async (usageServerAuth: boolean) => {
+      const made = await program().getTlsKey({ usageRaTls: true, usageClientAuth: true, usageServerAuth });
+      return readProof(parseCertificate(parsePemChain(made.certificate_chain[0] ?? '', 1)[0] ?? new Uint8Array()));
+    };
+    expect(await proofOf(false)).toHaveLength(48);
+    expect(await proofOf(true)).toBeNull();
   });
 
   it('gets a certificate of the application, with evidence', async () => {

@@ -80,7 +80,7 @@ it("a flood of challenges leaves room for the application's own evidence", async
   expect(codes).toEqual([...Array(4).fill('answered'), ...Array(96).fill('RESOURCE_EXHAUSTED')]);
 });
 
-it("a caller who chooses the attested bytes gets the application's keys, and none through answerChallenge", async () => {
+it("where proofs are waived, a caller who chooses the attested bytes gets the application's keys, and none through answerChallenge", async () => {
   const { IMAGE, SEED, attestedClient, clock, configOf, createWorkspace, machineOf, testApp } = development;
   const { directory } = await startAgent(
     { sysConfig: { vm_config: JSON.stringify({ os_image_hash: hex(IMAGE) }) } },
@@ -89,7 +89,7 @@ it("a caller who chooses the attested bytes gets the application's keys, and non
   const client = new DstackClient(directory.dstackSock);
   const info = await client.info();
   const workspace = createWorkspace();
-  const apps = { [info.app_id]: { composeHashes: [info.compose_hash], allowAnyDevice: true } };
+  const apps = { [info.app_id]: { composeHashes: [info.compose_hash], allowAnyDevice: true, insecureKeysWithoutProof: true } };
   writeFileSync(workspace.policyFile, JSON.stringify({ osImages: [hex(IMAGE)], apps }));
   const onboard = { address: '127.0.0.1', port: 0, auto_bootstrap_domain: 'localhost' };
   const kms = createRootedKms(configOf(workspace, { insecure_skip_self_authorization: true, onboard }), { clock });

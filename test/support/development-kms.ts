@@ -6,6 +6,7 @@ import type { createKmsApp } from '../../src/app/kms/kms.js';
 import { encodeAttestation } from '../../src/attestation/wire/decode.js';
 import { stripForCertificate } from '../../src/attestation/wire/strip.js';
 import { parseKmsConfig } from '../../src/kms/config/kms-config.js';
+import { makeProof, type ProofKey } from '../../src/lib/crypto/key-proof.js';
 import { randomP256Key } from '../../src/lib/crypto/p256.js';
 import { p256KeyFromPem, p256KeyToPem } from '../../src/lib/crypto/p256-pem.js';
 import { certificateReportData } from '../../src/lib/crypto/report-data.js';
@@ -111,17 +112,22 @@ export function enclaveOf(app: TestApp, pcrs: readonly Uint8Array[] = developmen
   return createDevelopmentNitro({ seed: SEED, clock, pcrs, appId: app.appId });
 }
 
-/** An RA-TLS client certificate with evidence of `machine`, under the temporary CA of the KMS on `port`. */
-export async function attestedIdentity(port: number, machine: EvidenceSource): Promise<NonNullable<ClientIdentity>> {
+/**
+ * An RA-TLS client certificate with evidence of `machine`, under the temporary CA of the KMS on `port`.
+ * @param proofKey for a machine that has booted
+ */
+export async function attestedIdentity(port: number, machine: EvidenceSource, proofKey?: ProofKey): Promise<NonNullable<ClientIdentity>> {
   const anonymous = new TlsClient(port);
   const tempCa = (await anonymous.call('GetTempCaCert')).json();
   anonymous.close();
   const key = randomP256Key(randomBytes);
   const attestation = encodeAttestation(stripForCertificate(await machine.attest(certificateReportData(key.spki))));
+  const validity = defaultValidity(NOW);
+  const proof = proofKey && makeProof(proofKey, certificateReportData(key.spki), BigInt(validity.notAfter));
   const ca = loadCertificateAuthority(String(tempCa['temp_ca_cert']), p256KeyFromPem(String(tempCa['temp_ca_key'])));
   return {
     key: p256KeyToPem(key),
-    cert: certificatePem(issueRaClient({ spki: key.spki, attestation, validity: defaultValidity(NOW) }, ca)),
+    cert: certificatePem(issueRaClient({ spki: key.spki, attestation, validity, proof }, ca)),
   };
 }
 

@@ -54,6 +54,8 @@ export function recordedCore(certDir: string, core: Record<string, unknown> = {}
     cert_dir: certDir,
     insecure_skip_self_authorization: true,
     attest_rpc_cert: false,
+    // The recorded clients had booted, and the recorded KMS knew no proofs.
+    insecure_keys_without_proof: true,
     image: { verify: false },
     auth_api: { type: 'dev' },
     onboard: { address: '127.0.0.1', port: 0 },

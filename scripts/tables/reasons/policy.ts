@@ -75,8 +75,12 @@ export const POLICY = [
     text: "The client must [bind its session](docs/reference/kms-configuration.md#session-binding), or bind it again. Upstream's agent cannot bind",
   },
   {
+    codes: ['PROOF_MISSING', 'PROOF_INVALID', 'PROOF_EXPIRED'],
+    text: 'The evidence is of a running application, so it needs [a proof](docs/guides/kms-client.md#the-proof). Get keys from the agent, or give the proof key with its epochs. Replace a client certificate that has no proof or has ended. If the agent itself is refused after its restart, boot the machine again',
+  },
+  {
     codes: ['KEYS_LEAKED'],
-    text: 'The machine booted under a leaked root, cannot show which root it booted under, or has a disk whose key has leaked. Copy its data out while it runs. Then deploy it with the new pin on an empty disk, as [after a leak](docs/guides/after-a-leak.md)',
+    text: 'The proof is made with leaked keys, which a new boot ends. Or the machine booted under a leaked root, cannot show which root it booted under, or has a disk whose key has leaked. Copy its data out while it runs. Then deploy it with the new pin on an empty disk, as [after a leak](docs/guides/after-a-leak.md)',
   },
   {
     codes: ['ROOT_NOT_SHOWN'],

@@ -68,11 +68,11 @@ class AsyncDstackClient(AsyncClient):
         return Pending("answer_challenge", self._agent.run_to_end(answer_challenge(challenge, "/Attest")))
 
     def get_quote(self, report_data: Union[str, bytes]) -> Coroutine[Any, Any, QuoteResponse]:
-        """As ``DstackClient.get_quote``. **Never pass a caller's bytes**: use ``answer_challenge``."""
+        """As ``DstackClient.get_quote``. Pass no caller's bytes: use ``answer_challenge``."""
         return Pending("get_quote", self._agent.run(calls.get_quote(report_data)))
 
     def attest(self, report_data: Union[str, bytes]) -> Coroutine[Any, Any, AttestResponse]:
-        """As ``DstackClient.attest``. **Never pass a caller's bytes**: use ``answer_challenge``."""
+        """As ``DstackClient.attest``. Pass no caller's bytes: use ``answer_challenge``."""
         return Pending("attest", self._agent.run(calls.attest(report_data)))
 
     def info(self) -> Coroutine[Any, Any, InfoResponse]:

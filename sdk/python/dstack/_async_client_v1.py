@@ -52,7 +52,7 @@ class AsyncDstackClientV1(AsyncClient):
     def attest(
         self, report_data: Union[str, bytes], *, include_boottime_gpu_evidence: bool = False
     ) -> Coroutine[Any, Any, AttestResponseV1]:
-        """As ``DstackClientV1.attest``. **Never pass a caller's bytes**: use ``answer_challenge``."""
+        """As ``DstackClientV1.attest``. Pass no caller's bytes: use ``answer_challenge``."""
         return Pending("attest", self._agent.run(calls_v1.attest(report_data, include_boottime_gpu_evidence)))
 
     def attest_gpu(self, nonce: bytes) -> Coroutine[Any, Any, List[GpuEvidence]]:

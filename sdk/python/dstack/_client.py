@@ -64,7 +64,7 @@ class DstackClient(BlockingClient):
         :param subject: common name of the certificate
         :param alt_names: DNS names and IP addresses
         :param usage_ra_tls: puts the attestation of this instance, bound to the key, into the certificate.
-            That key can fetch all of the application's keys, unless the KMS requires session binding.
+            That key can fetch all of the application's keys if it is only a client's, or on SEV-SNP.
         :param not_before: Unix seconds, as is ``not_after``
         :param with_app_info: puts application id and the like into the certificate
         """
@@ -105,7 +105,7 @@ class DstackClient(BlockingClient):
 
         On other platforms the quote is empty, and the call warns: use ``attest`` there.
 
-        **Never pass a caller's bytes**: evidence over them can get the caller the application's keys. Use
+        Pass no caller's bytes, which get the caller a certificate, and on SEV-SNP the keys. Use
         ``answer_challenge``.
         """
         return self._agent.run(calls.get_quote(report_data))
@@ -113,7 +113,7 @@ class DstackClient(BlockingClient):
     def attest(self, report_data: Union[str, bytes]) -> AttestResponse:
         """Evidence over at most 64 bytes, padded with zeros, on any platform.
 
-        **Never pass a caller's bytes**: evidence over them can get the caller the application's keys. Use
+        Pass no caller's bytes, which get the caller a certificate, and on SEV-SNP the keys. Use
         ``answer_challenge``.
         """
         return self._agent.run(calls.attest(report_data))

@@ -60,7 +60,7 @@ class DstackClientV1(BlockingClient):
     ) -> AttestResponseV1:
         """Evidence over at most 64 bytes, padded with zeros, on any platform.
 
-        **Never pass a caller's bytes**: evidence over them can get the caller the application's keys. Use
+        Pass no caller's bytes, which get the caller a certificate, and on SEV-SNP the keys. Use
         ``answer_challenge``.
         """
         return self._agent.run(calls_v1.attest(report_data, include_boottime_gpu_evidence))

@@ -112,7 +112,7 @@ impl DstackClient {
     /// A quote of Intel TDX over at most 64 bytes, padded with zeros. On other platforms the quote is empty, and the
     /// call warns on standard error: use [`attest`](Self::attest) there.
     ///
-    /// **Never pass a caller's bytes**: evidence over them can get the caller the application's keys. Use
+    /// Pass no caller's bytes, which get the caller a certificate, and on SEV-SNP the keys. Use
     /// [`answer_challenge`](Self::answer_challenge).
     pub fn get_quote(&self, report_data: &[u8]) -> Result<Quote, Error> {
         let answer = self.agent.call("/GetQuote", &[("report_data", hex::encode(report_data).into())])?;
@@ -121,7 +121,7 @@ impl DstackClient {
 
     /// Evidence over at most 64 bytes, padded with zeros, on any platform.
     ///
-    /// **Never pass a caller's bytes**: evidence over them can get the caller the application's keys. Use
+    /// Pass no caller's bytes, which get the caller a certificate, and on SEV-SNP the keys. Use
     /// [`answer_challenge`](Self::answer_challenge).
     pub fn attest(&self, report_data: &[u8]) -> Result<Attestation, Error> {
         let fields = [("report_data", hex::encode(report_data).into())];

@@ -88,7 +88,7 @@ impl DstackClientV1 {
 
     /// Evidence over at most 64 bytes, padded with zeros, on any platform.
     ///
-    /// **Never pass a caller's bytes**: evidence over them can get the caller the application's keys. Use
+    /// Pass no caller's bytes, which get the caller a certificate, and on SEV-SNP the keys. Use
     /// [`answer_challenge`](Self::answer_challenge).
     pub fn attest(&self, report_data: &[u8], include_boottime_gpu_evidence: bool) -> Result<Attestation, Error> {
         let fields = [

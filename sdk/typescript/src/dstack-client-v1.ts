@@ -64,7 +64,7 @@ export class DstackClientV1 {
   }
 
   /**
-   * Evidence on any platform. **Never pass a caller's bytes**: evidence over them can get the caller the application's
+   * Evidence on any platform. Pass no caller's bytes, which get the caller a certificate, and on SEV-SNP the
    * keys. Use `answerChallenge`.
    * @param reportData at most 64 bytes; the hardware signs them, padded with zeros
    */

@@ -154,7 +154,7 @@ export class DstackClient {
 
   /**
    * A quote of Intel TDX. On other platforms it is empty, and the call warns: use `attest` there.
-   * **Never pass a caller's bytes**: evidence over them can get the caller the application's keys. Use `answerChallenge`.
+   * Pass no caller's bytes, which get the caller a certificate, and on SEV-SNP the keys. Use `answerChallenge`.
    * @param reportData at most 64 bytes; the hardware signs them, padded with zeros
    */
   async getQuote(reportData: string | Uint8Array): Promise<QuoteResponse> {
@@ -164,7 +164,7 @@ export class DstackClient {
   }
 
   /**
-   * Evidence on any platform. **Never pass a caller's bytes**: evidence over them can get the caller the application's
+   * Evidence on any platform. Pass no caller's bytes, which get the caller a certificate, and on SEV-SNP the
    * keys. Use `answerChallenge`.
    * @param reportData at most 64 bytes; the hardware signs them, padded with zeros
    */

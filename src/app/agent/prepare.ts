@@ -5,6 +5,7 @@ import {
 } from '../../attestation/evidence/attestation-verifier.js';
 import { explainedEvidence, unexplainedWarning } from '../../attester/explained-evidence.js';
 import { queuedGpus } from '../../attester/gpu/queued-gpus.js';
+import { orderedEvidence } from '../../attester/ordered-evidence.js';
 import { QuoteMetrics } from '../../attester/quote-metrics.js';
 import { QuoteService } from '../../attester/quote-service.js';
 import { attestingInTurn, queuedEvidence } from '../../attester/queued-evidence.js';
@@ -12,14 +13,14 @@ import { RUNTIME_EVENT_PATHS } from '../../attester/runtime-events.js';
 import { agentWeakChoices } from '../../guest-agent/config/weak-choices.js';
 import { logWeakChoices } from '../../daemon/config/weak-choices.js';
 import type { AgentConfig } from '../../guest-agent/config/agent-config.js';
-import { REPORT_DATA_LENGTH } from '../../lib/crypto/report-data.js';
 import { messageChain } from '../../lib/errors/base.js';
 import { loggingEmptyNames } from '../../guest-agent/empty-name.js';
 import { createMeasuredLog } from '../../guest-agent/measured-log.js';
 import { ChallengeTags } from '../../guest-agent/statement.js';
 import { tappdExposure } from '../../guest-agent/tappd-exposure.js';
 import type { Provisioned } from '../../client/provision.js';
-import { measureProvisioning } from '../../guest-agent/provisioning/measure-provisioning.js';
+import { endBoot } from '../../guest-agent/provisioning/end-boot.js';
+import { PROOF_KEY_FILE } from '../../guest-agent/provisioning/proof-key-file.js';
 import { type Metric, metricsText } from '../../lib/metrics/metric.js';
 import { ContainerEngine } from '../../guest-agent/machine/container-engine.js';
 import { linuxMachine } from '../../guest-agent/machine/linux-machine.js';
@@ -64,6 +65,8 @@ export interface PartOverrides {
   readonly provision?: () => Promise<Provisioned>;
   /** Path of the event log written by the boot flow of dstack images. */
   readonly runtimeEventLog?: string;
+  /** Where the proof key outlives the agent. */
+  readonly proofKeyFile?: string;
   /** Socket of the Docker Engine, in place of the configured one. */
   readonly engineSocket?: string;
   /** Powers the machine off. */
@@ -123,7 +126,8 @@ export async function prepare(
     ? chosen.evidence
     : explainedEvidence(chosen.evidence, () => (metrics.unexplained.add(), warnUnexplained()));
   const queue = new QuoteService({ ...core.evidenceQueue, now, metrics });
-  const evidence = queuedEvidence(made, queue);
+  const ordered = orderedEvidence(made);
+  const evidence = queuedEvidence(ordered, queue);
   const gpuMetrics = new QuoteMetrics('dstack_gpu');
   const gpus = queuedGpus(chosen.gpus, new QuoteService({ ...core.evidenceQueue, now, metrics: gpuMetrics }));
   const platform = { ...chosen, evidence, gpus };
@@ -155,6 +159,8 @@ export async function prepare(
     config,
     compose,
     runtimeEventLog,
+    // A simulated machine boots with each start of its agent.
+    proofKeyFile: overrides.proofKeyFile ?? (evidence.development || evidence.emitEvent === null ? null : PROOF_KEY_FILE),
     sys,
     evidence,
     gpus,
@@ -164,27 +170,26 @@ export async function prepare(
     log,
     openTransport,
   };
-  const provisioned = await untilKeysCome(overrides.provision ?? (() => obtainKeys(keyInputs)), attempts);
+  // Only the call for the keys gets evidence that is not marked as ordered.
+  const booting = { ...keyInputs, evidence: queuedEvidence(made, queue) };
+  const provisioned = await untilKeysCome(overrides.provision ?? (() => obtainKeys(booting)), attempts);
   const measured = createMeasuredLog(evidence);
-  if (platform.measuresProvisioning || provisioned.osImageHash !== null) {
-    const { stack } = await evidence.attest(new Uint8Array(REPORT_DATA_LENGTH));
-    await measureProvisioning(provisioned, measured, stack.runtimeEvents);
-  }
+  await endBoot(provisioned, measured, { ...keyInputs, measuresProvisioning: platform.measuresProvisioning });
+  const keys = withEpochSearch(provisioned.keys, keyInputs, attempts.signal);
   const engine = new ContainerEngine(overrides.engineSocket ?? core.dockerSocket, core.simulator.composeProject);
   closing.push(() => engine.close());
   attempts.signal.addEventListener('abort', () => engine.endLogs());
   const health = watchApplicationHealth(compose, { engine, clock, log });
   closing.push(health.close);
   const machine = linuxMachine(core.dataDisks, overrides.environment?.['PATH']);
-  const identity = identityFor(provisioned.keys, keyInputs, shown);
+  const identity = identityFor(keys, keyInputs, shown);
   closing.push(() => identity.close());
   const endings = new AgentEndings({ keys: provisioned.keys, sources, identity, clock, log });
   closing.push(async () => endings.close());
-  const keys = withEpochSearch(provisioned.keys, keyInputs, attempts.signal);
   const services = createAgentServices({
     getToken: identity.getToken,
     platform,
-    attestInTurn: attestingInTurn(made, queue),
+    attestInTurn: attestingInTurn(ordered, queue),
     keys,
     keysOfEpochs: keysOfEpochsFor(keys, keyInputs),
     giveKey: loggingEmptyNames(ifDeclaredFor(keys, keyInputs), log),
@@ -192,7 +197,7 @@ export async function prepare(
     tags: new ChallengeTags(await tappdExposure(compose, config.internalV0), log),
     vmConfig: sys.vmConfig,
     log: measured,
-    signer: certSignerFor(provisioned.keys, keyInputs),
+    signer: certSignerFor(keys, keyInputs),
     machine,
     containers: engine,
     shutDown: shutdownOf({

@@ -20,6 +20,7 @@ import {
   createEpochPathKeys,
   type EpochKeys,
   type KeysOfEpochs,
+  proverOf,
 } from '../../guest-agent/epoch-keys.js';
 import { createInfo, type InstanceInfo, publicInfo, publicInfoV1 } from '../../guest-agent/info.js';
 import { forVisitors } from '../../guest-agent/requester.js';
@@ -120,9 +121,10 @@ export function createAgentServices(inputs: AgentServicesInputs): AgentServices 
   const deriver = createKeyDeriver(keys);
   const signer = createAppSigner(deriver);
   const quoter = createQuoter({ evidence, tags, vmConfig, simulatorForm: platform.simulatorForm });
-  const tlsKeys = createTlsKeys({ evidence, signer: inputs.signer, k256Key: keys.k256Key, random: inputs.random });
+  const certifying = { evidence, signer: inputs.signer, k256Key: keys.k256Key, random: inputs.random };
+  const tlsKeys = createTlsKeys({ ...certifying, proofs: { prove: proverOf(keys), clock: inputs.clock } });
   const demoCertificate = createDemoCertificate({
-    tlsKeys,
+    tlsKeys: createTlsKeys(certifying),
     now,
     clock: inputs.clock,
     onError: inputs.onDemoCertificateError,

@@ -202,7 +202,7 @@ function dependencies(
   const { keys, keyring, stored } = roots;
   const shown = epochs.shownRoots(roots);
   const authorizer = epochs.releasePolicy(roots);
-  const rules = { ...services.rules, authorizer };
+  const rules = { ...services.rules, authorizer, clock, insecureKeysWithoutProof: config.insecureKeysWithoutProof };
   const forAnybody = epochs.publicPolicy(keyring);
   const full = createSelfAuthorization({ ...rules, forAnybody, verdict });
   const self = config.enforceSelfAuthorization ? full : backupsOnly(full, forAnybody);

@@ -31,6 +31,8 @@ export interface EvidenceOptions {
   readonly signal?: AbortSignal | undefined;
   /** Without one, the request is made by this process itself. */
   readonly requester?: Requester | undefined;
+  /** For the document that `attest` makes in an enclave. The other platforms ignore it. */
+  readonly nonce?: Uint8Array | undefined;
 }
 
 /**

@@ -179,7 +179,7 @@ export async function describeSystem(
     policyFile: paths.policy,
     chainUrl: workspace.chain?.node.url,
     kmsKeys: paths.keys,
-    clients: await writeClients(workspace, app, tempCa, caPublicKey(workspace)),
+    clients: await writeClients(workspace, app, tempCa, systemRoot(workspace)),
   };
 }
 

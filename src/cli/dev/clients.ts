@@ -5,6 +5,7 @@ import type { EvidenceSource } from '../../attestation/evidence/evidence-source.
 import { osImageHashOf } from '../../attestation/evidence/vm-config.js';
 import { encodeAttestation } from '../../attestation/wire/decode.js';
 import { stripForCertificate } from '../../attestation/wire/strip.js';
+import { makeProof, type ProofKey } from '../../lib/crypto/key-proof.js';
 import { randomP256Key } from '../../lib/crypto/p256.js';
 import { p256KeyFromPem, p256KeyToPem } from '../../lib/crypto/p256-pem.js';
 import { certificateReportData } from '../../lib/crypto/report-data.js';
@@ -14,7 +15,9 @@ import { issueRaClient } from '../../lib/x509/profiles.js';
 import { defaultValidity } from '../../lib/x509/validity.js';
 import { createMachine } from '../../simulator/machines.js';
 import { createDevelopmentTdx } from '../../simulator/tdx/tdx-platform.js';
+import type { DevelopmentRoot } from '../shared/development/roots.js';
 import { MACHINE_KINDS } from './platforms.js';
+import { proofKeysUnder } from './proof-keys.js';
 import type { Application, Workspace } from './workspace.js';
 
 /** PEM files of an RA-TLS client certificate and its key. */
@@ -58,12 +61,16 @@ export function machineOf(workspace: Workspace, app: Application): EvidenceSourc
 /**
  * Makes an RA-TLS client certificate, PEM: a fresh key, evidence of `machine` over it, signed by the temporary CA.
  * @param tempCa PEM texts; the key is public by design (notes/kms.md section 10)
+ * @param proofKey of the application; null for a machine that is still booting
  */
-export async function attestedPair(machine: Pick<EvidenceSource, 'attest'>, tempCa: ClientPair): Promise<ClientPem> {
+export async function attestedPair(machine: Pick<EvidenceSource, 'attest'>, tempCa: ClientPair, proofKey: ProofKey | null = null): Promise<ClientPem> {
   const key = randomP256Key(randomBytes);
-  const attestation = encodeAttestation(stripForCertificate(await machine.attest(certificateReportData(key.spki))));
+  const reportData = certificateReportData(key.spki);
+  const attestation = encodeAttestation(stripForCertificate(await machine.attest(reportData)));
+  const validity = defaultValidity(Date.now() / 1000);
+  const proof = proofKey && makeProof(proofKey, reportData, BigInt(validity.notAfter));
   const ca = loadCertificateAuthority(tempCa.cert, p256KeyFromPem(tempCa.key));
-  const certificate = issueRaClient({ spki: key.spki, attestation, validity: defaultValidity(Date.now() / 1000) }, ca);
+  const certificate = issueRaClient({ spki: key.spki, attestation, validity, proof }, ca);
   return { cert: certificatePem(certificate), key: p256KeyToPem(key), spki: key.spki };
 }
 
@@ -73,13 +80,14 @@ export const kmsCaOf = ({ paths }: Workspace): string => join(paths.clients, 'km
 /** For `curl -K`: the options with which it calls the KMS as that client. */
 export const curlOptionsFile = ({ paths }: Workspace, name: string): string => join(paths.clients, `${name}.curl`);
 
-/** Writes a client for each answer of the KMS's GetKey. @param root the KMS's CA key, hex */
-export async function writeClients(workspace: Workspace, app: Application, tempCa: ClientPair, root: string) {
-  const write = async (name: string, machine: EvidenceSource): Promise<ClientPair> => {
+/** Writes a client for each answer of the KMS's GetKey. @param root under which their machines have booted */
+export async function writeClients(workspace: Workspace, app: Application, tempCa: ClientPair, root: DevelopmentRoot) {
+  const proofKeyOf = proofKeysUnder(root, workspace.directory);
+  const write = async (name: string, of: Application, machine = machineOf(workspace, of)): Promise<ClientPair> => {
     // A key in a file is that of a running application, which the KMS shuts out after a leak.
-    await machine.emitEvent?.('key-provider', Buffer.from(JSON.stringify({ name: 'kms', id: root })));
+    await machine.emitEvent?.('key-provider', Buffer.from(JSON.stringify({ name: 'kms', id: root.pin })));
     await machine.emitEvent?.('system-ready', new Uint8Array());
-    const { cert, key } = await attestedPair(machine, tempCa);
+    const { cert, key } = await attestedPair(machine, tempCa, proofKeyOf(of.appId));
     const path = join(workspace.paths.clients, name);
     const pair = { cert: `${path}.pem`, key: `${path}.key` };
     writeFileSync(pair.cert, cert);
@@ -98,11 +106,11 @@ export async function writeClients(workspace: Workspace, app: Application, tempC
     fmspc: new Uint8Array(6).fill(0xee),
   });
   return {
-    app: await write('app', machineOf(workspace, app)),
-    otherApp: await write('other-app', machineOf(workspace, OTHER_APPS.otherApp)),
-    unlisted: await write('unlisted', machineOf(workspace, OTHER_APPS.unlisted)),
-    declared: await write('declared', machineOf(workspace, OTHER_APPS.declared)),
-    noCollateral: await write('no-collateral', unknownModel),
+    app: await write('app', app),
+    otherApp: await write('other-app', OTHER_APPS.otherApp),
+    unlisted: await write('unlisted', OTHER_APPS.unlisted),
+    declared: await write('declared', OTHER_APPS.declared),
+    noCollateral: await write('no-collateral', app, unknownModel),
   };
 }
 

@@ -83,7 +83,6 @@ function formula(rootK256: Buffer, appId: string): string {
 async function sameKey(kms: Client, agent: Client, { kmsKeys, appId }: System): Promise<void> {
   const fromKms = await namedKey(kms);
   expectEqual(success(await agent.post('/GetKey', { path: NAME }))['key'], fromKms, 'GetKey(path) of the guest agent');
-  expectEqual(success(await agent.post('/GetKey', { name: NAME }))['key'], fromKms, 'GetKey(name) of the guest agent');
   expectEqual(formula(readFileSync(join(kmsKeys, 'root-k256.key')), appId), fromKms, 'the formula');
 }
 

@@ -1,5 +1,6 @@
 import { createHash, randomBytes } from 'node:crypto';
 import { decodeAttestation, encodeAttestation } from '../../attestation/wire/decode.js';
+import { PROOF_KEY_NAME } from '../../lib/crypto/key-proof.js';
 import { randomP256Key } from '../../lib/crypto/p256.js';
 import { certificateReportData } from '../../lib/crypto/report-data.js';
 import { hex } from '../../lib/encoding/hex.js';
@@ -31,7 +32,13 @@ export function sessionChecks(system: System, workspace: Workspace, keep: Keep):
     const { temp_ca_cert: cert, temp_ca_key: key } = success(
       await (await session(null)).post('/prpc/GetTempCaCert?json', {}),
     );
-    return attestedPair(machine, { cert: String(cert), key: String(key) });
+    const given = success(await agent.post('/GetKey', { path: PROOF_KEY_NAME, with_epochs: true }));
+    const proofKey = {
+      key: Buffer.from(String(given['key']), 'hex'),
+      rootEpoch: Number(given['root_epoch']),
+      appEpoch: Number(given['app_epoch']),
+    };
+    return attestedPair(machine, { cert: String(cert), key: String(key) }, proofKey);
   };
   const bound = async (): Promise<SessionClient> => {
     const client = await pair();

@@ -59,7 +59,7 @@ function clientCommand(name: string, description: string): Command {
     .option('--app-epoch <number>', "generation of the application's keys, if not the current one")
     .option('--sys-config <file>', "the host's .sys-config.json, if it is not in the usual place")
     .addOption(
-      new Option('--agent <socket>', 'get evidence from this guest agent, not from the TEE device').conflicts(
+      new Option('--agent <socket>', 'get evidence and the proof key from this guest agent; needed on a machine that has booted').conflicts(
         'sysConfig',
       ),
     )

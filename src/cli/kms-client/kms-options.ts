@@ -3,7 +3,8 @@ import { assignRoots, readRoot } from '../../attestation/roots/given-roots.js';
 import { encodeAttestation } from '../../attestation/wire/decode.js';
 import { DstackKms, type DstackKmsOptions, type EpochOptions } from '../../client/index.js';
 import { createAgentEvidence } from '../../kms/self/agent-evidence.js';
-import { createAgentCall } from '../../kms/self/agent-http.js';
+import { type AgentCall, createAgentCall } from '../../kms/self/agent-http.js';
+import { PROOF_KEY_NAME } from '../../lib/crypto/key-proof.js';
 import { MAX_ROOT_BYTES } from '../../lib/encoding/file-sizes.js';
 import { hex, readHex } from '../../lib/encoding/hex.js';
 import { DstackError, messageChain } from '../../lib/errors/base.js';
@@ -108,7 +109,7 @@ async function evidenceOptions(
   const verifying = { explicit: assignRoots(root === null ? [] : [root]), at: new Date(io.now() * 1000) };
   return {
     ...(sysConfig === undefined ? {} : { sysConfigFile: sysConfig }),
-    ...(agent === undefined ? {} : { attest: attestBy(agent) }),
+    ...(agent === undefined ? {} : { attest: attestBy(agent), ...(await proofKeyFrom(agent, io)) }),
     ...(collateral === undefined ? {} : { sources: await sourcesOf({ collateral }, verifying, io) }),
     ...(root === null ? {} : { trustRoots: { tdx: root.raw } }),
   };
@@ -120,10 +121,27 @@ function attestBy(endpoint: string): NonNullable<DstackKmsOptions['attest']> {
     const code = (error.cause as NodeJS.ErrnoException | undefined)?.code;
     throw new EvidenceSourceError(error.code, explainFailure(agentAddress(endpoint), code, true));
   };
+  const agent = createAgentEvidence(agentAt(endpoint));
+  return async (reportData, signal) =>
+    encodeAttestation(await agent.attest(reportData, signal === undefined ? {} : { signal }).catch(advise));
+}
+
+/** An agent's evidence needs a proof. Where the agent gives no proof key, the KMS says whether it does without one. */
+async function proofKeyFrom(endpoint: string, io: CommandIo): Promise<Partial<DstackKmsOptions>> {
   try {
-    const agent = createAgentEvidence(createAgentCall(/^\w+:/.test(endpoint) ? endpoint : `unix:${endpoint}`));
-    return async (reportData, signal) =>
-      encodeAttestation(await agent.attest(reportData, signal === undefined ? {} : { signal }).catch(advise));
+    const answer = await agentAt(endpoint)('GetKey', { path: PROOF_KEY_NAME, with_epochs: true });
+    const proofEpochs = { rootEpoch: Number(answer.root_epoch ?? 0), appEpoch: Number(answer.app_epoch ?? 0) };
+    return { proofKey: Buffer.from(String(answer.key), 'hex'), proofEpochs };
+  } catch (error) {
+    if (!(error instanceof EvidenceSourceError)) throw error;
+    if (error.code !== 'DEVICE_ABSENT') io.err(`The key ${PROOF_KEY_NAME} cannot be had: ${messageChain(error)}`);
+    return {};
+  }
+}
+
+function agentAt(endpoint: string): AgentCall {
+  try {
+    return createAgentCall(/^\w+:/.test(endpoint) ? endpoint : `unix:${endpoint}`);
   } catch (cause) {
     throw new CommandError('USAGE', '--agent is neither a unix socket nor an http URL', { cause });
   }

@@ -10,6 +10,8 @@ import type { PublishedBundle, Svid, SvidIssuer } from './svid-issuer.js';
 import { parseCertificate } from '../../lib/x509/certificate.js';
 import type { KmsClient } from '../../client/kms-client.js';
 import type { KmsReplicas } from '../../client/kms-replicas.js';
+import type { Prove } from '../../client/prove.js';
+import { LAST_SECOND } from '../../lib/x509/validity.js';
 
 const MAX_UINT32 = 0xffff_ffff;
 const MAX_AUTHORITIES = 1024;
@@ -17,12 +19,13 @@ const MAX_AUTHORITIES = 1024;
 export interface KmsSvidIssuerOptions {
   readonly replicas: KmsReplicas<Pick<KmsClient, 'getIdentityBundle' | 'issueSvid'>>;
   readonly evidence: EvidenceSource;
+  readonly prove: Prove;
   readonly vmConfig: string;
   readonly random: (length: number) => Uint8Array;
 }
 
 /** The client's side of spec/identity.md section 2. */
-export function createKmsSvidIssuer({ replicas, evidence, vmConfig, random }: KmsSvidIssuerOptions): SvidIssuer {
+export function createKmsSvidIssuer({ replicas, evidence, prove, vmConfig, random }: KmsSvidIssuerOptions): SvidIssuer {
   return {
     bundle: (signal, isPlausible = () => true) => askBundle(replicas, signal, isPlausible).catch(refuse),
     async issue(challenge, signal) {
@@ -34,10 +37,17 @@ export function createKmsSvidIssuer({ replicas, evidence, vmConfig, random }: Km
         attestation: hex(encodeAttestation(await evidence.attest(reportData, { signal }).catch(refuse))),
         signature: hex(key.sign(reportData)),
         vm_config: vmConfig,
+        proof: await proofOfRequest(prove, reportData),
       };
       return replicas.ask(async (kms) => readSvid(await kms.issueSvid(request, signal), key)).catch(refuse);
     },
   };
+}
+
+/** The challenge in the report data ends soon, by the KMS's clock, so the proof needs no end of its own. */
+export async function proofOfRequest(prove: Prove, reportData: Uint8Array): Promise<string | undefined> {
+  const proof = await prove(reportData, LAST_SECOND);
+  return proof === null ? undefined : hex(proof);
 }
 
 /**

@@ -7,12 +7,12 @@ import { hex } from '../../lib/encoding/hex.js';
 import type { RequestOf, ResponseOf } from '../../client/messages.js';
 import { KmsClientError } from '../../lib/errors/kms-client-error.js';
 import { ServiceError } from '../../lib/errors/service-error.js';
-import { askBundle, type KmsSvidIssuerOptions, refusalOf } from './kms-svid-issuer.js';
+import { askBundle, type KmsSvidIssuerOptions, proofOfRequest, refusalOf } from './kms-svid-issuer.js';
 import type { PublishedBundle } from './svid-issuer.js';
 import { CLOCK_TOLERANCE } from './svid-renewal.js';
 import type { Token, TokenIssuer } from './token-cache.js';
 
-export interface KmsTokenIssuerOptions extends Pick<KmsSvidIssuerOptions, 'evidence' | 'vmConfig'> {
+export interface KmsTokenIssuerOptions extends Pick<KmsSvidIssuerOptions, 'evidence' | 'prove' | 'vmConfig'> {
   readonly replicas: KmsReplicas<Pick<KmsClient, 'getIdentityBundle' | 'issueJwtSvid'>>;
   /** Unix seconds. */
   readonly clock: () => number;
@@ -24,6 +24,7 @@ export interface KmsTokenIssuerOptions extends Pick<KmsSvidIssuerOptions, 'evide
 export function createKmsTokenIssuer({
   replicas,
   evidence,
+  prove,
   vmConfig,
   clock,
   signal,
@@ -48,12 +49,14 @@ export function createKmsTokenIssuer({
   ): Promise<Token> {
     // Other callers may wait for this token too, so the deadline of the first does not count.
     const options = { signal, requester: requester && { ...requester, waitMs: null } };
-    const attestation = await evidence.attest(tokenReportData(challenge, audiences), options);
+    const reportData = tokenReportData(challenge, audiences);
+    const attestation = await evidence.attest(reportData, options);
     const request: RequestOf<'IssueJwtSvid'> = {
       audiences,
       challenge: hex(challenge),
       attestation: hex(encodeAttestation(attestation)),
       vm_config: vmConfig,
+      proof: await proofOfRequest(prove, reportData),
     };
     return replicas.ask(async (kms) => readToken(await kms.issueJwtSvid(request, signal), rootEpoch), signal);
   }

@@ -2,6 +2,7 @@ import { encodePem } from '../../lib/encoding/pem.js';
 import { ServiceError } from '../../lib/errors/service-error.js';
 import type { Ending } from '../../lib/x509/ending.js';
 import type { AppKeys } from '../../client/app-keys.js';
+import { type EpochKeys, proverOf } from '../epoch-keys.js';
 import { type IdentitySource, noIdentity, WorkloadIdentity } from '../identity/workload-identity.js';
 import { createKmsSvidIssuer } from '../identity/kms-svid-issuer.js';
 import { createKmsTokenIssuer } from '../identity/kms-token-issuer.js';
@@ -28,7 +29,7 @@ export interface AgentIdentity extends IdentitySource {
  * The SPIFFE identity of an instance with these keys.
  * @param shown receives the certificate (PEM), for the metric of its expiry
  */
-export function identityFor(keys: AppKeys, inputs: KeyInputs, shown: Map<string, string>): AgentIdentity {
+export function identityFor(keys: AppKeys & EpochKeys, inputs: KeyInputs, shown: Map<string, string>): AgentIdentity {
   const { config, evidence, random, clock, log } = inputs;
   const { directory, tokens } = config.identity;
   if (keys.keyProvider.kind !== 'kms') {
@@ -38,7 +39,7 @@ export function identityFor(keys: AppKeys, inputs: KeyInputs, shown: Map<string,
     return { ...none, tried: Promise.resolve(), svidEnding: () => null, close: async () => {} };
   }
   const files = directory === null ? null : new IdentityFiles(directory);
-  const kms = { replicas: replicasOf(keys, inputs, 'a KMS gave no identity'), evidence, vmConfig: kmsVmConfig(inputs) };
+  const kms = { replicas: replicasOf(keys, inputs, 'a KMS gave no identity'), evidence, prove: proverOf(keys), vmConfig: kmsVmConfig(inputs) };
   const common = { timing: SYSTEM_TIMING, clock, log };
   let svidEnding: Ending | null = null;
   const x509 = new WorkloadIdentity({

@@ -10,10 +10,11 @@ import { ConfigError } from '../../lib/errors/config-error.js';
 import { type AppKeys, keyProviderId, parseAppKeys } from '../../client/app-keys.js';
 import type { CertSigner } from '../../client/cert-signer.js';
 import { createIfDeclared, type IfDeclared } from '../declared-keys.js';
-import { createKeysOfEpochs, type EpochKeys, type KeysOfEpochs } from '../epoch-keys.js';
+import { createKeysOfEpochs, type EpochKeys, type KeysOfEpochs, proverOf } from '../epoch-keys.js';
 import { createLocalCertSigner } from '../local-cert-signer.js';
 import { createOwnAppId } from '../own-app-id.js';
 import { type Provisioned, provisionFromKms, prpcUrl } from '../../client/provision.js';
+import { proveWith } from '../../client/prove.js';
 import type { SysConfig } from '../../client/sys-config.js';
 import { signerOfKeys } from '../../client/kms-anchors.js';
 import { createKmsCertSigner, forCaller } from '../../client/kms-cert-signer.js';
@@ -24,6 +25,7 @@ import type { OpenTransport } from '../../http/client/transport.js';
 import { checkMeasured, checkProvider, keySource, type KeySourceInputs, pinOf } from './key-source.js';
 import { readKeysFile, writeKeysFile } from './keys-file.js';
 import { checkLaunchBinding } from './launch-binding.js';
+import { type ProofKeyInputs, proofKeyOfThisBoot } from './proof-key-file.js';
 import { checkRequirements } from './requirements.js';
 import type { Log } from '../../lib/log/log.js';
 
@@ -35,7 +37,7 @@ const HOW_TO_PIN =
   'Put the public key of the KMS root CA (ca_pubkey of the answer to Bootstrap) into key_provider_id of the compose file, or of default.core.provisioning where there is none; have it from the operator of the KMS, never from this machine or its host. ' +
   'default.core.provisioning.insecure_allow_unpinned_kms = true takes keys from any KMS';
 
-export interface KeyInputs extends KeySourceInputs {
+export interface KeyInputs extends ProofKeyInputs {
   readonly sys: SysConfig;
   readonly evidence: EvidenceSource;
   readonly gpus: GpuSource;
@@ -43,7 +45,6 @@ export interface KeyInputs extends KeySourceInputs {
   /** Unix seconds. */
   readonly clock: () => number;
   readonly random: (length: number) => Uint8Array;
-  readonly log: Log;
   /** Opens connections to the KMS; undefined for TCP. */
   readonly openTransport: OpenTransport | undefined;
 }
@@ -84,10 +85,11 @@ export async function obtainKeys(inputs: KeyInputs): Promise<Provisioned> {
   if (keys !== null) return { keys, osImageHash: null };
   await checkLaunchBinding(inputs);
   const pin = pinOf(inputs);
+  const proofKey = proofKeyOfThisBoot(inputs);
   const provisioned = await provisionFromKms({
     kmsUrls: kmsUrlsOf(inputs),
     connect: (url) => {
-      const client = kmsClient(inputs, url, null, pin);
+      const client = kmsClient(inputs, { url, rootPem: null, rootSpki: pin, prove: proveWith(() => proofKey) });
       if (kmsUrlsOf(inputs).length > 1) return client;
       const balancer = new KmsReplicas([{ url, client }]);
       return { ...client, getAppKey: (vmConfig) => balancer.ask((kms) => kms.getAppKey(vmConfig)) };
@@ -164,7 +166,7 @@ export function ifDeclaredFor(keys: AppKeys, inputs: KeyInputs): IfDeclared {
 }
 
 /** The KMS that the keys came from, then the other configured ones. @param failure logged for each that fails */
-export function replicasOf(keys: AppKeys, inputs: KeyInputs, failure: string): KmsReplicas<KmsClient> {
+export function replicasOf(keys: AppKeys & EpochKeys, inputs: KeyInputs, failure: string): KmsReplicas<KmsClient> {
   const { keyProvider, caCert } = keys;
   const ownAppId = createOwnAppId(inputs.evidence);
   const rootSigner = async (epoch?: number): Promise<Uint8Array | undefined> => {
@@ -184,7 +186,7 @@ export function replicasOf(keys: AppKeys, inputs: KeyInputs, failure: string): K
     .map(prpcUrl);
   const replicas = [...new Set([...first, ...others])].map((url) => ({
     url,
-    client: kmsClient(inputs, url, caCert, keyProviderId(keyProvider), rootSigner),
+    client: kmsClient(inputs, { url, rootPem: caCert, rootSpki: keyProviderId(keyProvider), rootSigner, prove: proverOf(keys) }),
   }));
   const onFailure = (url: string, error: unknown): void =>
     inputs.log.warn({ url, error: messageChain(error) }, failure);
@@ -202,20 +204,14 @@ export function kmsVmConfig({ evidence, sys }: Pick<KeyInputs, 'evidence' | 'sys
 
 function kmsClient(
   { config, sys, evidence, gpus, verifier, clock, random, openTransport }: KeyInputs,
-  url: string,
-  rootPem: string | null,
-  rootSpki: Uint8Array | null,
-  rootSigner?: KmsClientOptions['rootSigner'],
+  ofKms: Pick<KmsClientOptions, 'url' | 'rootPem' | 'rootSpki' | 'rootSigner' | 'prove'>,
 ): KmsClient {
   const { acceptedTcbStatuses, acceptedAdvisoryIds, provisioning } = config.core;
   return createKmsClient({
-    url,
+    ...ofKms,
     evidence,
     verifier,
     appraisal: { ...STRICT_POLICY, acceptedTcbStatuses, acceptedAdvisoryIds },
-    rootPem,
-    rootSpki,
-    rootSigner,
     insecureAllowUnattestedKms: provisioning.insecureAllowUnattestedKms,
     bindSession: provisioning.bindSession,
     launchTicket: sys.launchTicket,

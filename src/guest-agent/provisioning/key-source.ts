@@ -1,4 +1,5 @@
 import { existsSync } from 'node:fs';
+import type { BootEventName } from '../../attestation/event-log/boot-event-names.js';
 import { MAX_LOG_CHARS } from '../../attestation/event-log/limits.js';
 import { parseRuntimeLog } from '../../attestation/event-log/runtime-log.js';
 import type { AgentConfig } from '../config/agent-config.js';
@@ -92,7 +93,16 @@ export function checkMeasured({ config, compose, runtimeEventLog }: KeySourceInp
  * application its keys.
  */
 export function bootFlowWroteKeys(log: string): boolean {
-  return /"event"\s*:\s*"storage-fs"/.test(bootLog(log));
+  return hasEvent(log, 'storage-fs');
+}
+
+/** True if the log names an application, and lacks the event that ends its boot. */
+export function isStillBooting(log: string): boolean {
+  return hasEvent(log, 'app-id') && !hasEvent(log, 'system-ready');
+}
+
+function hasEvent(log: string, name: BootEventName): boolean {
+  return new RegExp(String.raw`"event"\s*:\s*"${name}"`).test(bootLog(log));
 }
 
 function bootLog(path: string): string {

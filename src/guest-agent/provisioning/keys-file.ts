@@ -16,14 +16,24 @@ const READABLE = 'other users can read the application keys; the file should hav
  * @throws ConfigError
  */
 export function readKeysFile(path: string, log: Log, isReadOnly: boolean): AppKeys {
+  return parseAppKeys(readOwnFile(path, log, isReadOnly));
+}
+
+/** The text of a file with keys, under the rules of `readKeysFile`. */
+export function readOwnFile(path: string, log: Log, isReadOnly: boolean): string {
   const check = (found: Stats, fd: number): void => checkOwn(path, found, isReadOnly ? null : fd, log);
-  return parseAppKeys(readConfiguredText(path, MAX_KEYS_BYTES, { noLink: true, check }));
+  return readConfiguredText(path, MAX_KEYS_BYTES, { noLink: true, check });
+}
+
+/** @throws ConfigError CONFIG_UNREADABLE */
+export function writeKeysFile(path: string, keys: AppKeys): Promise<void> {
+  return writeOwnFile(path, formatAppKeys(keys));
 }
 
 /** Writes the file atomically, readable by this user only. @throws ConfigError CONFIG_UNREADABLE */
-export async function writeKeysFile(path: string, keys: AppKeys): Promise<void> {
+export async function writeOwnFile(path: string, text: string): Promise<void> {
   try {
-    await new DurableFiles().replace(path, formatAppKeys(keys), 0o600);
+    await new DurableFiles().replace(path, text, 0o600);
   } catch (cause) {
     throw new ConfigError('CONFIG_UNREADABLE', `cannot write ${path}`, { cause });
   }

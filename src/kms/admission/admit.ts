@@ -9,6 +9,7 @@ import type { AppAuthorizer, AppOperation, Authorization, KeyEpochs, KmsOperatio
 import { productOf } from '../../attestation/sev-snp/product.js';
 import { CollateralError } from '../../lib/errors/collateral-error.js';
 import { callerBootInfo } from './caller-boot-info.js';
+import { checkProof, type ProofRequest, type ProofRules } from './check-proof.js';
 import { denialInContext, isDenial } from './denial.js';
 import { type EpochRequest, grantEpochs } from '../epochs/grant-epochs.js';
 import type { ReleasePolicy } from '../epochs/release-policy.js';
@@ -38,11 +39,11 @@ export interface AdmissionRules extends ReleaseGates {
   readonly refused?: (request: AdmissionRequest, info: BootInfo, why: AppraisalError | PolicyError) => void;
 }
 
-export interface ReleaseRules extends AdmissionRules {
+export interface ReleaseRules extends AdmissionRules, ProofRules {
   readonly authorizer: ReleasePolicy;
 }
 
-export interface AdmissionRequest extends EpochRequest {
+export interface AdmissionRequest extends EpochRequest, ProofRequest {
   /** VM configuration of the request; "" to use the one embedded in the evidence. */
   readonly vmConfig: string;
   readonly view: MeasurementView;
@@ -66,13 +67,18 @@ export interface Admission extends Authorization {
 
 /**
  * Runs the checks of every release in order (spec/key-release.md section 5.1): BootInfo → appraisal of the evidence → platform
- * gate → policy → epochs → image. Returns only when all have passed. The platform gate needs no network, so the policy is never
+ * gate → policy → epochs → proof → image. Returns only when all have passed. The platform gate needs no network, so the policy is never
  * asked about a caller it stops.
  * @throws AppraisalError, PolicyError; VerificationError as `bootInfo` (of the evidence);
  *   ServiceError INVALID_ARGUMENT (VM configuration, ticket, boot record or epochs of the request)
  */
 export function admit(request: AdmissionRequest, rules: ReleaseRules): Promise<Admission> {
-  const ofApp: Grant = (info, decision) => grantEpochs(request, info, decision, rules.authorizer.grantRules);
+  const ofApp: Grant = (info, decision) => {
+    const { grantRules } = rules.authorizer;
+    const granted = grantEpochs(request, info, decision, grantRules);
+    checkProof(request, { appId: info.appId, decision, granted, keyring: grantRules.keyring }, rules);
+    return granted;
+  };
   return admitWith(request, rules, isOfApp(request.operation) ? ofApp : ofKms);
 }
 

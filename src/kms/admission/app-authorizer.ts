@@ -56,6 +56,8 @@ export interface Authorization {
   readonly leakedAppEpoch?: number | undefined;
   /** The application gets keys and certificates on bound sessions only. */
   readonly requireSessionBinding?: boolean | undefined;
+  /** Evidence that the application can order needs no proof. */
+  readonly insecureKeysWithoutProof?: boolean | undefined;
   /** Further DNS names for its SVIDs. */
   readonly identityNames?: readonly string[] | undefined;
   /** The only audiences that its tokens may have; missing for any. */

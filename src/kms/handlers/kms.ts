@@ -37,6 +37,7 @@ import type { ClientHello } from '../../http/caller/tls-session.js';
 import { perObject } from '../../lib/async/per-object.js';
 import { equalBytes } from '../../lib/encoding/bytes.js';
 import { parseCertificate } from '../../lib/x509/certificate.js';
+import { readProof } from '../../lib/x509/dstack-extensions.js';
 import { isSystemReady } from '../../attestation/event-log/boundary.js';
 import type { EpochExchange } from '../replicas/epoch-exchange.js';
 import type { KeyClient } from '../release/release-log.js';
@@ -103,7 +104,7 @@ export function kmsService(dependencies: KmsDependencies, metrics: MetricsText |
 
       // No evidence is needed on the connection: `signCertificate` judges that in the request.
       signCert: anonymous(
-        async ({ apiVersion, csr, signature, vmConfig, launchTicket, gpuBootRecord }, call) => {
+        async ({ apiVersion, csr, signature, vmConfig, launchTicket, gpuBootRecord, proof }, call) => {
           const request = {
             apiVersion,
             csr,
@@ -111,6 +112,7 @@ export function kmsService(dependencies: KmsDependencies, metrics: MetricsText |
             vmConfig,
             launchTicket,
             gpuBootRecord,
+            proof,
             shownRoot: shown.epochFor(call.session?.hello),
             ...originOf(call, dependencies),
           };
@@ -187,6 +189,7 @@ function keyRequest(
     gpuBootRecord,
     epochs: epochsUnderPin(release.keyring, pinnedCaPubkey, { rootEpoch, appEpoch }),
     client: pinnedCaPubkey.length > 0 ? 'pinned' : unpinnedClient(session?.peerCertificate, verified),
+    proof: session?.peerCertificate ? proofIn(session.peerCertificate).proof : undefined,
     shownRoot: shown.epochFor(session?.hello),
     sessionBound: boundMachine !== null,
     boundMachine,
@@ -203,6 +206,10 @@ const issuance = perObject((certificate: Uint8Array) => {
   const { issuerRaw, subjectRaw } = parseCertificate(certificate);
   return { isSelfIssued: equalBytes(issuerRaw, subjectRaw) };
 });
+
+const proofIn = perObject((certificate: Uint8Array) => ({
+  proof: readProof(parseCertificate(certificate)) ?? undefined,
+}));
 
 /** Where a request that carries its own evidence comes from. */
 function originOf(call: CallContext, { sessions, shown }: KmsDependencies) {

@@ -43,7 +43,7 @@ export async function admitForIdentity(
   { reportData, audiences }: { readonly reportData: Uint8Array; readonly audiences?: readonly string[] },
   { self, verifier, rules }: SvidDependencies,
 ): Promise<{ readonly verified: VerifiedAttestation; readonly admission: Admission }> {
-  const { attestation, sender, boundMachine, vmConfig, launchTicket, gpuBootRecord, trustedRoot } = request;
+  const { attestation, sender, boundMachine, vmConfig, launchTicket, gpuBootRecord, trustedRoot, proof } = request;
   const verified = await verifier
     .verify({ evidence: { kind: 'versioned', attestation }, reportData, sender })
     .catch((error: unknown) => {
@@ -57,7 +57,7 @@ export async function admitForIdentity(
   const presented = { verified, vmConfig, launchTicket, gpuBootRecord, audiences, sessionBound, boundMachine };
   return {
     verified,
-    admission: await admit({ ...presented, trustedRoot, view: 'boot-time', operation: 'app_get_cert' }, rules),
+    admission: await admit({ ...presented, trustedRoot, proof, view: 'boot-time', operation: 'app_get_cert' }, rules),
   };
 }
 

@@ -1,5 +1,6 @@
 import { BoundedMap } from '../../lib/async/bounded-map.js';
 import { HKDF_SALT, hkdfSha256 } from '../../lib/crypto/hkdf.js';
+import { type ProofEpochs, type ProofKey, proofKeyOf } from '../../lib/crypto/key-proof.js';
 import { dhSecret, type P256Key, p256ChildKey } from '../../lib/crypto/p256.js';
 import { uint32 } from '../../lib/encoding/bytes.js';
 import { K256Key, SIGNED_MESSAGE_PREFIX, signMessage } from '../../lib/crypto/sign-message.js';
@@ -84,6 +85,20 @@ export class AppKeyDeriver {
     return p256ChildKey(this.#roots.rootCaKey.scalar, [appId, APP_CA, ofEpoch(appEpoch)]);
   }
 
+  /**
+   * The key of the application's proofs. It is not cached, because a stranger can name any epoch.
+   * @param epochs that of this root, and the application's
+   * @throws RangeError unless `appId` is 20 bytes
+   */
+  proofKey(appId: Uint8Array, epochs: ProofEpochs): ProofKey {
+    requireAppId(appId);
+    return proofKeyOf(this.#k256Scalar(appId, epochs.appEpoch), epochs);
+  }
+
+  #k256Scalar(appId: Uint8Array, appEpoch: number): Uint8Array {
+    return hkdfSha256(this.#roots.k256.scalar, [appId, APP_KEY, ofEpoch(appEpoch)]);
+  }
+
   #app(appId: Uint8Array, appEpoch: number): DerivedApp {
     requireAppId(appId);
     const key = Buffer.concat([appId, uint32(appEpoch)]).toString('latin1');
@@ -93,7 +108,7 @@ export class AppKeyDeriver {
   #derive(appId: Uint8Array, appEpoch: number): DerivedApp {
     const { rootCaKey, k256: root } = this.#roots;
     const epoch = ofEpoch(appEpoch);
-    const k256 = new K256Key(hkdfSha256(root.scalar, [appId, APP_KEY, epoch]));
+    const k256 = new K256Key(this.#k256Scalar(appId, appEpoch));
     return {
       k256,
       signature:

@@ -40,6 +40,8 @@ export interface AppKeyRequest {
   readonly boundMachine?: VerifiedAttestation | null;
   readonly shownRoot?: number;
   readonly client?: KeyClient;
+  /** From the client's certificate; missing for none. */
+  readonly proof?: Uint8Array | undefined;
   readonly verified: VerifiedAttestation;
   /** As in `Release`. */
   readonly peer: string;

@@ -5,6 +5,7 @@ import type { VerifiedAttestation } from '../../attestation/evidence/verified.js
 import { machineDifference } from '../../attestation/evidence/same-machine.js';
 import { encodeAttestation } from '../../attestation/wire/decode.js';
 import { stripForCertificate } from '../../attestation/wire/strip.js';
+import { PROOF_BYTES } from '../../lib/crypto/key-proof.js';
 import { certificateReportData } from '../../lib/crypto/report-data.js';
 import { sha256 } from '../../lib/crypto/sha256.js';
 import { hex } from '../../lib/encoding/hex.js';
@@ -26,6 +27,8 @@ import type { IssuedCertificate } from './release-log.js';
 import { gatewayRole, rootsOfChain } from '../epochs/gateway-chains.js';
 
 export interface SignCertificateRequest extends Pick<AppKeyRequest, 'launchTicket' | 'gpuBootRecord' | 'peer'> {
+  /** For the evidence in the request; empty or missing for none. */
+  readonly proof?: Uint8Array | undefined;
   readonly apiVersion: number;
   readonly csr: Uint8Array;
   /** ECDSA-P256-SHA256 over `csr`, DER. */
@@ -55,7 +58,7 @@ export interface SignCertificateDependencies extends ReleaseDependencies {
  * SignCert (notes/kms.md section 13.6): a certificate chain in PEM, leaf first. The decision rests on the evidence
  * inside the request, which must be bound to the certified key. The steps in order; those of `admit` are the same for
  * every release.
- * @throws ServiceError INVALID_ARGUMENT (version, request, signature), VerificationError in the context "Quote
+ * @throws ServiceError INVALID_ARGUMENT (version, request, signature, proof), VerificationError in the context "Quote
  *   verification failed", AppraisalError SESSION_OTHER_MACHINE, what `admit` and `ReleaseLog` throw
  */
 export async function signCertificate(
@@ -66,6 +69,7 @@ export async function signCertificate(
   const csr = decodeSigned(request);
   const { config } = csr;
   reserved.check(config);
+  const proof = proofToCopy(request);
   const now = clock();
   const longest = defaultValidity(now);
   const validity = requestedValidity(config, longest, now);
@@ -79,7 +83,7 @@ export async function signCertificate(
   const sessionBound = boundMachine !== null;
   const caller = { verified, vmConfig, launchTicket, gpuBootRecord, sessionBound, boundMachine, shownRoot };
   const admission = await admit(
-    { ...caller, trustedRoot, subject: config.subject, view: 'boot-time', operation: 'app_get_cert' },
+    { ...caller, trustedRoot, subject: config.subject, view: 'boot-time', operation: 'app_get_cert', needsNoProof: true },
     rules,
   );
   const { bootInfo, keyEpochs } = admission;
@@ -99,6 +103,7 @@ export async function signCertificate(
       attestation: config.withAttestation ? encodeAttestation(stripForCertificate(attestation)) : null,
       validity,
       keyEpochs,
+      proof,
     },
     appCa,
   );
@@ -114,6 +119,13 @@ function decodeSigned({ apiVersion, csr, signature }: SignCertificateRequest): C
   const request = decodeCsr(csr, apiVersion);
   verifyCsr(csr, request, signature);
   return request;
+}
+
+/** It is judged only when the certificate asks for keys, since its holder can put any proof into one of their own. */
+function proofToCopy({ proof }: SignCertificateRequest): Uint8Array | null {
+  if (proof === undefined || proof.length === 0) return null;
+  if (proof.length !== PROOF_BYTES) throw invalidArgument(`proof must be ${PROOF_BYTES} bytes, got ${proof.length}`);
+  return proof;
 }
 
 /** Verifies evidence that must be bound to the certified key. The verifier also decodes it. */

@@ -45,6 +45,10 @@ export type AppraisalCode =
   | 'HANDOVER_CLOSED'
   | 'PLATFORM_NOT_SUPPORTED'
   | 'SESSION_NOT_BOUND'
+  /** Evidence that an application can order needs a proof of the application's key. */
+  | 'PROOF_MISSING'
+  | 'PROOF_INVALID'
+  | 'PROOF_EXPIRED'
   /** The machine had keys that leaked, or would open a disk with one. */
   | 'KEYS_LEAKED'
   /** A guest called an address that shows another root than that of its keys. */

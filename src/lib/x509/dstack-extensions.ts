@@ -29,6 +29,8 @@ export interface DstackExtensions {
   readonly keyEpochs?: { readonly rootEpoch: number; readonly appEpoch: number } | undefined;
   /** The roots of a KMS, from epoch 0 on. */
   readonly roots?: readonly ListedRoot[] | undefined;
+  /** For the evidence in the same certificate (spec/key-release.md section 5.4). */
+  readonly proof?: Uint8Array | null | undefined;
 }
 
 export const NO_DSTACK_EXTENSIONS: DstackExtensions = {
@@ -38,7 +40,7 @@ export const NO_DSTACK_EXTENSIONS: DstackExtensions = {
   attestation: null,
 };
 
-/** The extensions in the order of notes/kms.md section 5: app id, app info, usage, attestation, epochs, roots; none is critical. */
+/** The extensions in the order of notes/kms.md section 5: app id, app info, usage, attestation, epochs, roots, proof; none is critical. */
 export function dstackExtensions({
   appId,
   appInfo,
@@ -46,6 +48,7 @@ export function dstackExtensions({
   attestation,
   keyEpochs,
   roots,
+  proof = null,
 }: DstackExtensions): ExtensionToWrite[] {
   const epochs =
     keyEpochs &&
@@ -57,6 +60,7 @@ export function dstackExtensions({
     [DSTACK_OID.attestation, attestation],
     [DSTACK_OID.keyEpochs, epochs?.finish() ?? null],
     [DSTACK_OID.rootList, roots === undefined ? null : encodeRootList(roots)],
+    [DSTACK_OID.proof, proof],
   ];
   const extensions: ExtensionToWrite[] = [];
   for (const [oid, content] of payloads)
@@ -74,6 +78,11 @@ export function readSpecialUsage(certificate: Certificate): string | null {
 export function readRootList(certificate: Certificate): readonly ListedRoot[] | null {
   const bytes = payload(certificate, DSTACK_OID.rootList);
   return bytes === null ? null : decodeRootList(bytes);
+}
+
+/** The proof in a client's certificate, or null. @throws VerificationError EXTENSION_MALFORMED */
+export function readProof(certificate: Certificate): Uint8Array | null {
+  return payload(certificate, DSTACK_OID.proof);
 }
 
 /**

@@ -9,6 +9,7 @@ export const DSTACK_OID = {
   keyEpochs: '1.3.6.1.4.1.62397.1.10',
   /** Of dstack-node alone, whose additions start at 1000. */
   rootList: '1.3.6.1.4.1.62397.1.1000',
+  proof: '1.3.6.1.4.1.62397.1.1001',
 } as const;
 
 /** Extensions of RFC 5280 section 4.2 and 5.2. */

@@ -61,7 +61,7 @@ export function issueKmsRpc(
   );
 }
 
-export interface RaClientCertificate {
+export interface RaClientCertificate extends Pick<DstackExtensions, 'proof'> {
   readonly spki: Uint8Array;
   readonly attestation: Uint8Array;
   readonly validity: Validity;
@@ -69,10 +69,10 @@ export interface RaClientCertificate {
 
 /** The certificate a client shows a KMS, under the KMS's temp CA. */
 export function issueRaClient(
-  { spki, attestation, validity }: RaClientCertificate,
+  { spki, attestation, validity, proof }: RaClientCertificate,
   tempCa: CertificateIssuer,
 ): Uint8Array {
-  const dstack = { ...NO_DSTACK_EXTENSIONS, attestation };
+  const dstack = { ...NO_DSTACK_EXTENSIONS, attestation, proof };
   return issueCertificate({ subject: RA_CLIENT_NAME, spki, validity, dstack }, tempCa);
 }
 
@@ -92,7 +92,7 @@ export function issueAppCa(
   return { ...issuerOf(APP_CA_NAME, key), certificatePem: certificatePem(issueCertificate(ca, root)), key };
 }
 
-export interface AppLeafCertificate extends Pick<DstackExtensions, 'keyEpochs'> {
+export interface AppLeafCertificate extends Pick<DstackExtensions, 'keyEpochs' | 'proof'> {
   readonly subject: SubjectName;
   readonly spki: Uint8Array;
   readonly subjectAltNames: readonly string[];
@@ -109,6 +109,7 @@ export interface AppLeafCertificate extends Pick<DstackExtensions, 'keyEpochs'> 
 /** The certificate an app asked for, under its App CA or, without a KMS, its app root. */
 export function issueAppLeaf(leaf: AppLeafCertificate, ca: CertificateIssuer): Uint8Array {
   const { subject, spki, subjectAltNames, serverAuth, clientAuth, appId, appInfo, attestation, validity } = leaf;
+  const { keyEpochs, proof } = leaf;
   return issueCertificate(
     {
       subject,
@@ -116,7 +117,7 @@ export function issueAppLeaf(leaf: AppLeafCertificate, ca: CertificateIssuer): U
       validity,
       subjectAltNames,
       extendedKeyUsage: [...(serverAuth ? [PKIX_OID.serverAuth] : []), ...(clientAuth ? [PKIX_OID.clientAuth] : [])],
-      dstack: { appId, appInfo, specialUsage: SPECIAL_USAGE.appCustom, attestation, keyEpochs: leaf.keyEpochs },
+      dstack: { appId, appInfo, specialUsage: SPECIAL_USAGE.appCustom, attestation, keyEpochs, proof },
     },
     ca,
   );

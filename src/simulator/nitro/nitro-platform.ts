@@ -49,9 +49,9 @@ export function createDevelopmentNitro(options: DevelopmentNitroOptions): Develo
     root: nsm.root,
     nsmDocument: nsm.document,
     emitEvent: null,
-    async attest(reportData, { signal } = {}) {
+    async attest(reportData, { signal, nonce = null } = {}) {
       if (reportData.length !== 64) throw new TypeError('reportData must be 64 bytes');
-      const nsmQuote = await nsm.document({ userData: reportData, nonce: null, publicKey: null }, { signal });
+      const nsmQuote = await nsm.document({ userData: reportData, nonce, publicKey: null }, { signal });
       return attestationOf({ kind: 'nitro-enclave', nsmQuote }, reportData, runtimeEvents, config);
     },
   };

@@ -120,7 +120,7 @@ describe('on a Nitro Enclave', () => {
     expect((await onSocket(running, '/EmitEvent', { event: 'x', payload: '' })).json['code']).toBe(
       'UNSUPPORTED_PLATFORM',
     );
-    expect((await onSocket(running, '/GetKey', { name: 'test' })).json['key']).toBe(
+    expect((await onSocket(running, '/GetKey', { path: 'test' })).json['key']).toBe(
       '133e8ca6e532ead3e38f00347408771da296e9c70e8e3e362f485154e64ef4e8',
     );
   });

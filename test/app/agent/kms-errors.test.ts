@@ -19,12 +19,12 @@ async function startFleet() {
 
 const post = async (socket: string, path: string, body: object) =>
   (await call(socket, `http://localhost${path}`, body)).json;
-const getKey = ({ dstackSock }: FleetMember, name: string) => post(dstackSock, '/GetKey', { name });
+const getKey = ({ dstackSock }: FleetMember, name: string) => post(dstackSock, '/GetKey', { path: name });
 
 it.each(FOUR_ERRORS)('$kmsCode reaches the application in every protocol', async ({ kmsCode, code, rules }) => {
   const { dstackSock } = await (await startFleet()).add('web', rules);
   const endpoint = { url: 'http://localhost', socketPath: dstackSock };
-  expect(await sameInAll(endpoint, GuestAgent.method.getKey, { name: 'ntoes' })).toMatchObject({
+  expect(await sameInAll(endpoint, GuestAgent.method.getKey, { path: 'ntoes' })).toMatchObject({
     code,
     kms_code: kmsCode,
   });
@@ -54,10 +54,10 @@ it('refuses an undeclared name in every call that takes one, and in no other', a
   const { dstackSock, tappdSock, keysSock } = await (await startFleet()).add('web', ENFORCED);
   for (const [socket, path, field, rest] of [
     [dstackSock, '/GetKey', 'path', {}],
-    [dstackSock, '/GetKey', 'name', { root_epoch: 0, app_epoch: 0 }],
+    [dstackSock, '/GetKey', 'path', { root_epoch: 0, app_epoch: 0 }],
     [dstackSock, '/v0/GetKey', 'path', {}],
     [dstackSock, '/v1/GetKey', 'domain', { algorithm: 'ed25519' }],
-    [keysSock, '/GetKey', 'name', {}],
+    [keysSock, '/GetKey', 'path', {}],
     [tappdSock, '/prpc/Tappd.DeriveK256Key', 'path', {}],
     [tappdSock, '/prpc/Tappd.DeriveKey', 'path', {}],
   ] as const) {

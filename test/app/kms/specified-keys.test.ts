@@ -10,6 +10,7 @@ import { hex } from '../../../src/lib/encoding/hex.js';
 import type { AgentDirectory } from '../../support/agent-directory.js';
 import { cleanups } from '../../support/cleanups.js';
 import { attestedIdentity, IMAGE, machineOf, SEED, type TestApp, testApp } from '../../support/development-kms.js';
+import { proofKeyIn } from '../../support/kms/proofs.js';
 import { RELEASING } from '../../support/kms/releasing-methods.js';
 import { Replica, stopAll } from '../../support/kms/replica.js';
 import { type ListedRoot, verifier } from '../../support/kms/rotation.js';
@@ -71,7 +72,9 @@ async function bootAgent(files: AgentDirectory, root: ListedRoot): Promise<Guest
 async function askKms(kms: Replica, app: TestApp, root: ListedRoot, current: Epochs, named: readonly Epochs[]) {
   const keyProvider = { name: 'kms', id: root.ca_pubkey } as const;
   const machine = machineOf(app, { app: { ...app, instanceId: INSTANCE_ID, keyProvider, storageFs: '' } });
-  const session = await openSession('prpc over HTTP/1.1', kms.port, await attestedIdentity(kms.port, machine));
+  const proofKey = proofKeyIn(kms.workspace, app, { rootEpoch: root.epoch, appEpoch: current.app_epoch });
+  const identity = await attestedIdentity(kms.port, machine, proofKey);
+  const session = await openSession('prpc over HTTP/1.1', kms.port, identity);
   cleanups.push(() => session.close());
   const exchanges: Exchange[] = [];
   const send = async (method: string, message: Message): Promise<Fields> => {

@@ -6,12 +6,14 @@ import type { CollateralGetter } from '../../../src/attestation/collateral.js';
 import type { EvidenceSource } from '../../../src/attestation/evidence/evidence-source.js';
 import { bootInfo } from '../../../src/attestation/evidence/boot-info.js';
 import { createKmsClient } from '../../../src/client/kms-client.js';
+import { proveWith } from '../../../src/client/prove.js';
 import { hex } from '../../../src/lib/encoding/hex.js';
 import { seededKey } from '../../../src/simulator/seeded-keys.js';
 import { createDevelopmentCollateral } from '../../../src/simulator/tdx/tdx-collateral.js';
 import { createDevelopmentTdxPki } from '../../../src/simulator/tdx/tdx-pki.js';
 import { attestedIdentity, clock, IMAGE, machineOf, NOW, SEED, testApp } from '../../support/development-kms.js';
 import { verified, verifierOf } from '../../support/kms/callers.js';
+import { proofKeyIn } from '../../support/kms/proofs.js';
 import { Replica, STANDALONE } from '../../support/kms/replica.js';
 import { openSession, sessionEvidence } from '../../support/session-client.js';
 
@@ -75,8 +77,8 @@ async function startKms(evidence: Pick<EvidenceSource, 'attest'> = listed): Prom
 }
 
 /** Shows the certificate of `certified`, answers the challenge from `answering`, and asks for keys. */
-async function ask({ port }: Replica, certified: EvidenceSource, answering: EvidenceSource) {
-  const identity = await attestedIdentity(port, certified);
+async function ask({ port, workspace }: Replica, certified: EvidenceSource, answering: EvidenceSource) {
+  const identity = await attestedIdentity(port, certified, proofKeyIn(workspace, APP));
   const session = await openSession('prpc over HTTP/1.1', port, identity);
   onTestFinished(session.close);
   const nonce = (await session.call('GetSessionChallenge')).bytes('nonce');
@@ -110,6 +112,7 @@ describe.each(TWINS)('a twin with another %s', (fact, twin) => {
       rootSpki: null,
       insecureAllowUnattestedKms: false,
       bindSession: true,
+      prove: proveWith(() => proofKeyIn(kms.workspace, APP)),
       clock,
       random: randomBytes,
     });

@@ -4,7 +4,7 @@ import { join } from 'node:path';
 import { afterAll, expect, it, vi } from 'vitest';
 import { machineOf } from '../../../src/cli/dev/clients.js';
 import { hex } from '../../../src/lib/encoding/hex.js';
-import { APP, Operator } from '../../support/fleet/operator.js';
+import { APP, Operator, proofKeyOfApp } from '../../support/fleet/operator.js';
 import { startPractice } from '../../support/fleet/practice.js';
 import { RELEASING } from '../../support/kms/releasing-methods.js';
 import { version } from '../../support/policy-database.js';
@@ -25,7 +25,7 @@ async function fetchSvid(name: string): Promise<unknown> {
   const machine = machineOf(practice.workspace, APP);
   await machine.emitEvent?.('system-ready', new Uint8Array());
   const challenge = Buffer.from(String(bundle['challenge']), 'hex');
-  const request = await RELEASING['KMS.IssueSvid'].request({ machine, challenge });
+  const request = await RELEASING['KMS.IssueSvid'].request({ machine, challenge, proofKey: proofKeyOfApp(practice) });
   const fields = Object.entries(request).map(([key, bytes]) => [key, hex(bytes)]);
   const answer = await client.call('IssueSvid', Object.fromEntries(fields)).finally(() => client.close());
   return answer.json();

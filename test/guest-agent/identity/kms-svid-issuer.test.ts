@@ -25,6 +25,7 @@ it.each([
   const issuer = createKmsSvidIssuer({
     replicas,
     evidence: machineOf(testApp('a')),
+    prove: async () => null,
     vmConfig: '',
     random: randomBytes,
   });
@@ -43,6 +44,7 @@ it('takes no bundle without the CA that signs, and no SVID for another key', asy
   const issuer = createKmsSvidIssuer({
     replicas,
     evidence: machineOf(testApp('a')),
+    prove: async () => null,
     vmConfig: '',
     random: randomBytes,
   });

@@ -52,6 +52,7 @@ it.each([
   const { issue } = createKmsTokenIssuer({
     replicas: new KmsReplicas(replicas),
     evidence: machineOf(testApp('a')),
+    prove: async () => null,
     vmConfig: '',
     clock: () => 1000,
     signal: new AbortController().signal,

@@ -18,6 +18,7 @@ import { releaseNamedKey } from '../../../src/kms/release/release-named-key.js';
 import { requestMac } from '../../../src/kms/replicas/exchange-messages.js';
 import { certifiedRoot } from '../../../src/kms/roots/generate-keys.js';
 import { NO_SELF_AUTHORIZATION as self } from '../../../src/kms/self/self-authorization.js';
+import { claimsOfProof, makeProof, proofKeyOf } from '../../../src/lib/crypto/key-proof.js';
 import { p256KeyFromPem } from '../../../src/lib/crypto/p256-pem.js';
 import { P256Key } from '../../../src/lib/crypto/p256.js';
 import { K256Key } from '../../../src/lib/crypto/sign-message.js';
@@ -107,6 +108,21 @@ it.each([
       }),
     }),
   ).toEqual(group(`root ${rootEpoch}, app ${appEpoch}`));
+});
+
+it.each([
+  [0, 0],
+  [0, 1],
+  [1, 1],
+])('the KMS and the agent make the proof of the page for root epoch %i and app epoch %i', (rootEpoch, appEpoch) => {
+  const [epochs, heading] = [{ rootEpoch, appEpoch }, `root ${rootEpoch}, app ${appEpoch}`];
+  const ofKms = new Keyring(roots, 1).at(rootEpoch).deriver.proofKey(appId, epochs);
+  for (const proofKey of [ofKms, proofKeyOf(bytes(heading, 'k256_key'), epochs)]) {
+    const proof = makeProof(proofKey, bytes('inputs', 'report_data'), BigInt(input('end')));
+    expect(inHex({ proof_key: proofKey.key, proof })).toEqual(group(`${heading}, proof`));
+    expect(claimsOfProof(proof)).toEqual({ ...epochs, end: BigInt(input('end')) });
+    expect(claimsOfProof(proof.subarray(1))).toBeNull();
+  }
 });
 
 it("the KMS's own keys are those of the page", () => {

@@ -5,6 +5,8 @@ import { readFileSync, writeFileSync } from 'node:fs';
 import { createInterface } from 'node:readline';
 import { promisify } from 'node:util';
 import { expect } from 'vitest';
+import { systemRoot } from '../../../src/cli/dev/bootstrap.js';
+import { proofKeysUnder } from '../../../src/cli/dev/proof-keys.js';
 import { attestedPair, machineOf, OTHER_APPS } from '../../../src/cli/dev/clients.js';
 import { hex } from '../../../src/lib/encoding/hex.js';
 import { DSTACK } from '../bin/command.js';
@@ -122,8 +124,12 @@ export class Operator {
       const { temp_ca_cert: cert, temp_ca_key: key } = await call('GetTempCaCert');
       const machine = machineOf(this.practice.workspace, APP);
       await machine.emitEvent?.('system-ready', new Uint8Array());
-      this.#identity = await attestedPair(machine, { cert: String(cert), key: String(key) });
+      this.#identity = await attestedPair(machine, { cert: String(cert), key: String(key) }, proofKeyOfApp(this.practice));
     }
     return call('GetKey', { name: 'a' }).then(({ key, error }) => String(key ?? error), String);
   }
 }
+
+/** The proof key of `APP`, from the disks of the replicas. */
+export const proofKeyOfApp = ({ workspace }: Practice) =>
+  proofKeysUnder(systemRoot(workspace), workspace.directory)(APP.appId);

@@ -11,7 +11,7 @@ import { DSTACK } from '../bin/command.js';
 import { restartableService } from '../kms/numbered-policy.js';
 import { tcpBalancer } from '../tcp-balancer.js';
 import { type ClientIdentity, TlsClient } from '../tls-client.js';
-import { APP, Operator } from './operator.js';
+import { APP, Operator, proofKeyOfApp } from './operator.js';
 import type { Practice } from './practice.js';
 
 const VERSIONS = { kept: 'a1'.repeat(32), first: 'b2'.repeat(32), second: 'c3'.repeat(32) };
@@ -83,7 +83,7 @@ export async function restoredFleet(practice: Practice, served: string) {
       for (const name of NAMES) {
         const machine = machineOf(workspace, { ...APP, composeHash: VERSIONS[name] });
         await machine.emitEvent?.('system-ready', new Uint8Array());
-        identities.set(name, await attestedPair(machine, { cert: String(cert), key: String(key) }));
+        identities.set(name, await attestedPair(machine, { cert: String(cert), key: String(key) }, proofKeyOfApp(practice)));
       }
     },
     /** The report, which must have one problem and no other. */

@@ -3,16 +3,20 @@ import { randomBytes } from 'node:crypto';
 import type { EvidenceSource } from '../../../src/attestation/evidence/evidence-source.js';
 import { encodeAttestation } from '../../../src/attestation/wire/decode.js';
 import { tokenReportData } from '../../../src/lib/crypto/jwt-svid.js';
+import { makeProof, type ProofKey } from '../../../src/lib/crypto/key-proof.js';
 import { randomP256Key } from '../../../src/lib/crypto/p256.js';
 import { certificateReportData } from '../../../src/lib/crypto/report-data.js';
 import { svidReportData } from '../../../src/lib/crypto/svid-report-data.js';
 import { signCsr } from '../../../src/lib/x509/csr.js';
+import { LAST_SECOND } from '../../../src/lib/x509/validity.js';
 
 export interface Asker {
   /** Makes the evidence in a request, given the report data; null to send none. */
   readonly machine: Pick<EvidenceSource, 'attest'> | null;
   /** As from GetIdentityBundle. */
   readonly challenge: Uint8Array;
+  /** For a machine that has booted. */
+  readonly proofKey?: ProofKey | null | undefined;
 }
 
 interface Row {
@@ -24,6 +28,8 @@ interface Row {
 const key = randomP256Key(randomBytes);
 const evidence = async ({ machine }: Asker, reportData: Uint8Array): Promise<Uint8Array> =>
   machine === null ? new Uint8Array() : encodeAttestation(await machine.attest(reportData));
+const proved = ({ proofKey }: Asker, reportData: Uint8Array) =>
+  proofKey ? { proof: makeProof(proofKey, reportData, LAST_SECOND) } : {};
 const CERTIFICATE = {
   organization: null,
   subject: 'app.example',
@@ -51,14 +57,15 @@ export const RELEASING = {
       const { challenge } = asker;
       const reportData = svidReportData(key.spki, challenge);
       const attestation = await evidence(asker, reportData);
-      return { public_key: key.spki, challenge, attestation, signature: key.sign(reportData) };
+      return { public_key: key.spki, challenge, attestation, signature: key.sign(reportData), ...proved(asker, reportData) };
     },
     gives: 'certificate',
   },
   'KMS.IssueJwtSvid': {
     async request(asker) {
       const [{ challenge }, audiences] = [asker, ['vault']];
-      return { audiences, challenge, attestation: await evidence(asker, tokenReportData(challenge, audiences)) };
+      const reportData = tokenReportData(challenge, audiences);
+      return { audiences, challenge, attestation: await evidence(asker, reportData), ...proved(asker, reportData) };
     },
     gives: 'token',
   },

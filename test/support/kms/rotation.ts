@@ -4,6 +4,8 @@ import { expect, onTestFinished } from 'vitest';
 import { STRICT_POLICY } from '../../../src/attestation/appraisal/policy.js';
 import { createAttestationVerifier } from '../../../src/attestation/evidence/attestation-verifier.js';
 import type { EvidenceSource } from '../../../src/attestation/evidence/evidence-source.js';
+import { proveWith } from '../../../src/client/prove.js';
+import type { ProofKey } from '../../../src/lib/crypto/key-proof.js';
 import { hex } from '../../../src/lib/encoding/hex.js';
 import { createKmsClient, type KmsClient } from '../../../src/client/kms-client.js';
 import { developmentRoots } from '../../../src/simulator/roots.js';
@@ -114,8 +116,9 @@ export function pinnedClient(port: number, app: TestApp, pin: ListedRoot): KmsCl
 }
 
 /** The same on any machine. @param pin hex; null for none */
-export function clientOn(port: number, evidence: EvidenceSource, pin: string | null): KmsClient {
+export function clientOn(port: number, evidence: EvidenceSource, pin: string | null, proofKey: ProofKey | null = null): KmsClient {
   return createKmsClient({
+    prove: proveWith(() => proofKey),
     url: `https://localhost:${port}`,
     evidence,
     verifier,

@@ -91,11 +91,12 @@ export class Fleet {
     this.#clockError = error;
   }
 
-  async start(apps: readonly string[]): Promise<void> {
+  /** @param withoutProof those whose entries waive proofs */
+  async start(apps: readonly string[], withoutProof: readonly string[] = []): Promise<void> {
     verifyWithoutThreads();
     const entries = [PROBE, 'kms', ...apps].map((app): [string, Entry] => [
       app,
-      { composeHashes: [versionOf(app)], currentAppEpoch: 0 },
+      { composeHashes: [versionOf(app)], currentAppEpoch: 0, insecureKeysWithoutProof: withoutProof.includes(app) },
     ]);
     const roots = [{ caPubkey: hex(FIRST.rootCaKey.spki), k256Pubkey: hex(FIRST.k256.publicKey) }];
     this.policies.push({ roots, rootEpoch: 0, apps: Object.fromEntries(entries) });

@@ -1,5 +1,6 @@
 // One deployed version of an application, booted as upstream's flows do it (notes/epochs.md sections 6.2, 13 and 14).
 import type { KmsClient } from '../../../src/client/kms-client.js';
+import { type ProofKey, proofKeyOf } from '../../../src/lib/crypto/key-proof.js';
 import { p256KeyFromPem } from '../../../src/lib/crypto/p256-pem.js';
 import { x25519PublicKey } from '../../../src/lib/crypto/x25519.js';
 import { hex } from '../../../src/lib/encoding/hex.js';
@@ -17,6 +18,8 @@ import { appIdOf, Machine, type Subject } from './machine.js';
  * - `F2` is the same with epochs: it opens its disk and its env file with the keys that they record.
  * - `F3`, since 0.6.4, is like F2 but takes its anchor from the answer of GetAppKey.
  * - `own` uses our client. Once it runs, it copies its data from the old keys to the new ones.
+ *
+ * Only `own` makes proofs. The entries of the others waive them, as an owner must for a rotation.
  */
 export type Flow = 'F1' | 'F2' | 'F3' | 'own';
 
@@ -74,6 +77,8 @@ export const keysIn = (answer: Record<string, unknown>): Keys => ({
   sealedEnv: String(answer['sealed_env_key']),
 });
 
+export const proofKeyIn = (keys: Keys): ProofKey => proofKeyOf(Buffer.from(keys.k256, 'hex'), keys);
+
 export class Guest {
   readonly deployment: Deployment;
   files: Files = { disk: null, env: null };
@@ -103,7 +108,7 @@ export class Guest {
     const keysOf = async (recorded: Epochs, stage: string): Promise<Keys> => {
       if (flow === 'F1' || (recorded.rootEpoch === rootEpoch && recorded.appEpoch === appEpoch)) return keys;
       demand(recorded.rootEpoch <= rootEpoch && recorded.appEpoch <= appEpoch, 'a recorded epoch is in the future');
-      return this.keys(port, { anchor, machine: this.#machine(anchor, stage) }, recorded);
+      return this.keys(port, { anchor, keys, machine: this.#machine(anchor, stage) }, recorded);
     };
     const sealingKey = ({ env, sealedEnv }: Keys): string =>
       hex(x25519PublicKey(Buffer.from(flow === 'F1' ? env : sealedEnv, 'hex')));
@@ -125,8 +130,8 @@ export class Guest {
   }
 
   /** The keys of given epochs, for a machine that has measured its key provider. */
-  async keys(port: number, at: Pick<Instance, 'anchor' | 'machine'>, { rootEpoch, appEpoch }: Epochs): Promise<Keys> {
-    if (this.deployment.flow === 'own') return (await this.#ownKeys(port, at.machine, { rootEpoch, appEpoch })).keys;
+  async keys(port: number, at: Pick<Instance, 'anchor' | 'keys' | 'machine'>, { rootEpoch, appEpoch }: Epochs): Promise<Keys> {
+    if (this.deployment.flow === 'own') return (await this.#ownKeys(port, at.machine, { rootEpoch, appEpoch }, proofKeyIn(at.keys))).keys;
     return keysIn(
       await this.#call(port, at, 'GetAppKey', { api_version: 1, root_epoch: rootEpoch, app_epoch: appEpoch }),
     );
@@ -178,8 +183,8 @@ export class Guest {
     });
   }
 
-  async #ownKeys(port: number, machine: Machine, epochs: Partial<Epochs>) {
-    const got = await this.#own(port, machine, (client) => client.getAppKey('', epochs));
+  async #ownKeys(port: number, machine: Machine, epochs: Partial<Epochs>, proofKey?: ProofKey) {
+    const got = await this.#own(port, machine, (client) => client.getAppKey('', epochs), proofKey);
     const { rootEpoch = 0, appEpoch = 0, sealedEnvKey = new Uint8Array(), gatewayAppId } = got;
     const secrets = { disk: hex(got.diskCryptKey), k256: hex(got.k256Key), env: hex(got.envCryptKey) };
     const keys = { rootEpoch, appEpoch, ...secrets, sealedEnv: hex(sealedEnvKey) };
@@ -187,8 +192,8 @@ export class Guest {
   }
 
   /** Our client always calls the usual address. */
-  #own<T>(port: number, { evidence }: Machine, use: (client: KmsClient) => Promise<T>): Promise<T> {
-    return use(clientOn(port, evidence, this.deployment.pin)).catch((error: unknown) => {
+  #own<T>(port: number, { evidence }: Machine, use: (client: KmsClient) => Promise<T>, proofKey?: ProofKey): Promise<T> {
+    return use(clientOn(port, evidence, this.deployment.pin, proofKey)).catch((error: unknown) => {
       throw error instanceof DstackError ? new Stopped(messageChain(error)) : error;
     });
   }

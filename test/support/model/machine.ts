@@ -4,6 +4,7 @@ import { createSecureContext, type SecureContext } from 'node:tls';
 import type { EvidenceSource } from '../../../src/attestation/evidence/evidence-source.js';
 import { encodeAttestation } from '../../../src/attestation/wire/decode.js';
 import { stripForCertificate } from '../../../src/attestation/wire/strip.js';
+import { makeProof, type ProofKey } from '../../../src/lib/crypto/key-proof.js';
 import { type P256Key, randomP256Key } from '../../../src/lib/crypto/p256.js';
 import { p256KeyToPem } from '../../../src/lib/crypto/p256-pem.js';
 import { certificateReportData } from '../../../src/lib/crypto/report-data.js';
@@ -27,9 +28,11 @@ export type Subject = 'dstack-guest-agent' | 'dstack-gateway' | 'app.example';
 export class Credential {
   readonly key: P256Key;
   readonly attestation: Uint8Array;
+  readonly proofKey: ProofKey | undefined;
   #tls: { readonly cert: string; readonly context: SecureContext } | undefined;
 
-  constructor(key: P256Key, attestation: Uint8Array) {
+  constructor(key: P256Key, attestation: Uint8Array, proofKey?: ProofKey) {
+    this.proofKey = proofKey;
     this.key = key;
     this.attestation = attestation;
   }
@@ -37,11 +40,17 @@ export class Credential {
   /** Its client certificate, made at the first call. Self-signed without an issuer. */
   tls(issuer = (): CertificateIssuer => issuerOf(RA_CLIENT_NAME, this.key)) {
     if (this.#tls !== undefined) return this.#tls;
-    const { key, attestation } = this;
+    const { key, attestation, proofKey } = this;
+    const validity = defaultValidity(NOW);
+    const proof = proofKey && makeProof(proofKey, certificateReportData(key.spki), BigInt(validity.notAfter));
     const cert = certificatePem(
-      issueRaClient({ spki: key.spki, attestation, validity: defaultValidity(NOW) }, issuer()),
+      issueRaClient({ spki: key.spki, attestation, validity, proof }, issuer()),
     );
     return (this.#tls = { cert, context: createSecureContext({ cert, key: p256KeyToPem(key) }) });
+  }
+
+  withProof(proofKey: ProofKey): Credential {
+    return new Credential(this.key, this.attestation, proofKey);
   }
 
   /** The request of SignCert. */

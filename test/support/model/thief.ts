@@ -15,7 +15,7 @@ import { RELEASING, type ReleasingMethod } from '../kms/releasing-methods.js';
 import { sessionEvidence } from '../session-client.js';
 import { certificateOf, connected, type Connection, failureOf, hostOfRoot, USUAL_HOST } from './connection.js';
 import { HOLDERS } from './fleet.js';
-import { type Instance, type Keys, keysIn } from './guest.js';
+import { type Instance, type Keys, keysIn, proofKeyIn } from './guest.js';
 import { Credential, INSTANCE_ID, type Machine } from './machine.js';
 import { ADMIN_TOKEN, type Member, oldestRoot, type Policy } from './member.js';
 
@@ -112,6 +112,8 @@ export class Thief {
     const { app, composeHash } = machine;
     const { appId } = testApp(app);
     const { imitated, seized } = this.#machines;
+    // The thief derives it, or finds its proof in a stolen certificate.
+    const proofKey = proofKeyIn(keys);
     for (const root of this.roots.values())
       this.copyKeys({
         disk: hex(root.disk(appId, keys.appEpoch, INSTANCE_ID)),
@@ -125,7 +127,7 @@ export class Thief {
         name: 'a derived TLS key',
         app,
         composeHash,
-        credential: new Credential(key, await machine.attest(key.spki)),
+        credential: new Credential(key, await machine.attest(key.spki), proofKey),
       });
     }
     for (const writer of this.opensDiskOf(instance) ? files.disk.volume.stored : []) {
@@ -135,13 +137,14 @@ export class Thief {
         name: 'a TLS key from a disk',
         app,
         composeHash: writer.composeHash,
-        credential: await writer.credential(),
+        credential: (await writer.credential()).withProof(proofKey),
       });
     }
     // Whoever has a guest's root can play its KMS and write to its disk, and so run code in it.
     if (this.roots.has(hex(anchor.spki)) && !seized.has(machine)) {
       seized.add(machine);
-      this.take({ name: 'a running guest', app, composeHash, credential: await machine.credential(), machine });
+      const credential = (await machine.credential()).withProof(proofKey);
+      this.take({ name: 'a running guest', app, composeHash, credential, machine });
     }
   }
 
@@ -199,7 +202,7 @@ export class Thief {
       const replay = { attest: async () => decodeAttestation(credential.attestation) };
       await kms.get(
         method,
-        await RELEASING[method as 'KMS.IssueSvid'].request({ machine: machine?.evidence ?? replay, challenge }),
+        await RELEASING[method as 'KMS.IssueSvid'].request({ machine: machine?.evidence ?? replay, challenge, proofKey: credential.proofKey }),
       );
       got(method, rules.rootEpoch);
     };

@@ -42,7 +42,8 @@ export class World {
   }
 
   async start(cast: Cast): Promise<void> {
-    await this.fleet.start(Object.keys(cast));
+    const apps = Object.keys(cast);
+    await this.fleet.start(apps, apps.filter((app) => !cast[app]?.startsWith('own')));
     for (const [app, kind] of Object.entries(cast)) {
       const [flow, unpinned] = kind.split(' ') as [Flow, string?];
       const pin = unpinned ? null : (rootsUpTo(this.fleet.policy, 0)[0] as string);

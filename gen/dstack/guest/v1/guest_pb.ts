@@ -562,7 +562,7 @@ export const DstackGuest: GenService<{
   },
   /**
    * Attest returns evidence of this instance over the report data, on any platform.
-   * Never pass a caller's bytes: evidence over them can get the caller the application's keys.
+   * Pass no caller's bytes, which get the caller a certificate, and on SEV-SNP the keys.
    *
    * @generated from rpc dstack.guest.v1.DstackGuest.Attest
    */

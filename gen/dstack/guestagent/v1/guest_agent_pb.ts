@@ -871,7 +871,7 @@ export const GuestAgent: GenService<{
   /**
    * GetQuote has the hardware sign the report data. The quote itself is present on Intel TDX only;
    * other platforms answer with the versioned attestation.
-   * Never pass a caller's bytes: evidence over them can get the caller the application's keys.
+   * Pass no caller's bytes, which get the caller a certificate, and on SEV-SNP the keys.
    *
    * @generated from rpc dstack.guestagent.v1.GuestAgent.GetQuote
    */
@@ -883,7 +883,7 @@ export const GuestAgent: GenService<{
   /**
    * GetAttestation returns the attestation document of the Nitro Security Module. AWS Nitro Enclaves
    * only: other platforms refuse with UNSUPPORTED_PLATFORM.
-   * Never pass a caller's bytes: evidence over them can get the caller the application's keys.
+   * Pass no caller's bytes, which get the caller a certificate, and on SEV-SNP the keys.
    *
    * @generated from rpc dstack.guestagent.v1.GuestAgent.GetAttestation
    */
@@ -894,7 +894,7 @@ export const GuestAgent: GenService<{
   },
   /**
    * Attest returns the versioned attestation of this instance on any platform, with the full event log.
-   * Never pass a caller's bytes as report_data: evidence over them can get the caller the application's keys.
+   * Pass no caller's bytes as report_data, which get the caller a certificate, and on SEV-SNP the keys.
    *
    * @generated from rpc dstack.guestagent.v1.GuestAgent.Attest
    */

@@ -216,7 +216,7 @@ export const Tappd: GenService<{
   },
   /**
    * TdxQuote returns a TDX quote over the hash of a prefix and the report data.
-   * Never let a caller choose the prefix or the algorithm: that can get the caller the application's keys.
+   * Never let a caller choose the prefix or the algorithm: that is as bad as attesting the caller's bytes.
    *
    * @generated from rpc dstack.guestagent.v1.Tappd.TdxQuote
    */
@@ -227,7 +227,7 @@ export const Tappd: GenService<{
   },
   /**
    * RawQuote returns a TDX quote over exactly the 64 bytes given.
-   * Never pass a caller's bytes: evidence over them can get the caller the application's keys.
+   * Pass no caller's bytes, which get the caller a certificate, and on SEV-SNP the keys.
    *
    * @generated from rpc dstack.guestagent.v1.Tappd.RawQuote
    */

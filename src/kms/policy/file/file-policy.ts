@@ -165,6 +165,7 @@ export class FilePolicy implements AppAuthorizer, KeyNames {
       policyVersion: this.#file.sha256,
       ...this.#numbered,
       ...(entry?.requireSessionBinding === true ? { requireSessionBinding: true } : {}),
+      ...(entry?.insecureKeysWithoutProof ? { insecureKeysWithoutProof: true } : {}),
       ...(identityNames.length === 0 ? {} : { identityNames }),
       ...(entry?.tokenAudiences ? { tokenAudiences: entry.tokenAudiences } : {}),
       ...(entry?.enforceDeclaredKeys && entry.declaredKeys ? { declaredKeys: entry.declaredKeys } : {}),

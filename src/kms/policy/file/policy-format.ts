@@ -100,6 +100,11 @@ const app = z
     minimumGpuVbios: z.string().regex(VBIOS_VERSION.form, 'must be like 96.00.9F.00.01').nullable().default(null),
     /** A key that left the machine, such as that of an RA-TLS certificate, then gets nothing. */
     requireSessionBinding: z.boolean().nullable().default(null),
+    /** Evidence of the running application then gets keys without a proof, also for a visitor who has ordered it. */
+    insecureKeysWithoutProof: z
+      .boolean()
+      .optional()
+      .transform((flag) => flag || null),
     identityNames: identityNames.default([]),
     /** The only audiences that its tokens may have; absent: any. */
     tokenAudiences: tokenAudiences.optional().transform((list) => list ?? null),

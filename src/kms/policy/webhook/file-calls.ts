@@ -76,6 +76,7 @@ const decision = z.union([
       declaredKeys: z.array(z.string()).optional(),
       ...extensions,
     }),
+    insecureKeysWithoutProof: z.boolean().optional(),
   }),
 ]);
 const platformsResponse = z.object({ namesPlatforms: z.boolean().optional() });
@@ -110,7 +111,10 @@ export class FileCalls {
     const response = await this.#ask(as, body);
     const answer = response.read(decision);
     if (as === 'app') this.#assertPlatform(info, response, 'allowed' in answer);
-    if ('allowed' in answer) return withRevision(answer.allowed, response);
+    if ('allowed' in answer) {
+      const { allowed, ...beside } = answer;
+      return withRevision({ ...allowed, ...beside }, response);
+    }
     if ('malformed' in answer) {
       const text = `the entry of ${info.appId} is malformed: see the log of the policy service`;
       throw namingFields(new PolicyError('BACKEND_ANSWER_INVALID', text), answer.malformed);

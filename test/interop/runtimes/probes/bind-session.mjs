@@ -3,6 +3,6 @@ import { hex, same } from './check.mjs';
 import { optionsOf } from './kms.mjs';
 
 export async function probe(given) {
-  const kms = new DstackKms({ ...optionsOf(given), bindSession: true });
+  const kms = new DstackKms({ ...(await optionsOf(given)), bindSession: true });
   same('the key', hex(await kms.getKey(given.keyName)), given.expectedKey);
 }

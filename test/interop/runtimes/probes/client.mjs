@@ -5,7 +5,7 @@ import { optionsOf } from './kms.mjs';
 
 export async function probe(given) {
   const { keyName, expectedKey, kmsUrl, kmsRoot, appId } = given;
-  const kms = new DstackKms(optionsOf(given));
+  const kms = new DstackKms(await optionsOf(given));
   same('the key', hex(await kms.getKey(keyName)), expectedKey);
 
   // These two check signatures of secp256k1, whose binding no bundle holds.
@@ -14,6 +14,6 @@ export async function probe(given) {
   const sealed = await sealEnv({ NAME: 'a secret' }, { url: kmsUrl, root: kmsRoot, appId });
   same('the secret is sealed', sealed.length > 32 && !Buffer.from(sealed).includes('a secret'), true);
 
-  const withOtherRoot = new DstackKms({ ...optionsOf(given), root: given.agentSpki });
+  const withOtherRoot = new DstackKms({ ...(await optionsOf(given)), root: given.agentSpki });
   await fails('another root', () => withOtherRoot.getKey(keyName), /^KMS_NOT_TRUSTED/);
 }
