@@ -133,12 +133,9 @@ export function rulesOf(operator: Operator): { readonly rules: ReleaseRules; rea
     appraisal: { ...STRICT_POLICY, ...operator.appraisal },
     images: operator.imagesUnverified === true ? null : images,
     ...DEFAULT_GATES,
-<<<<<<< HEAD
     gcpProjects: [DEVELOPMENT_GCP_PROJECT],
-=======
     clock,
     insecureKeysWithoutProof: false,
->>>>>>> 2d01fd3a (kms: give evidence that an application can order nothing without a proof)
     sevSnpKeyRelease: operator.sevSnpKeyRelease === true,
   };
   return { rules, asked };
