@@ -3,6 +3,7 @@ import { connect, createServer } from 'node:net';
 import { join } from 'node:path';
 import { afterEach, describe, expect, it } from 'vitest';
 import { attestedIdentity, machineOf, testApp } from '../support/development-kms.js';
+import { openWindow } from '../support/kms/admin-client.js';
 import { post, serving } from '../support/kms/onboard-client.js';
 import { restart, start, type Started, startSource, stopAll, stops, unattended } from '../support/kms/replicas.js';
 import { startTestKms } from '../support/test-kms.js';
@@ -49,6 +50,7 @@ describe('a KMS that joins another', () => {
     const first = await startSource();
     const second = await start(unattended(first.root, ['https://localhost:1', first.url]));
     const url = `https://localhost:${await serving(second.app)}`;
+    await openWindow(second.workspace);
     const third = await start(unattended(first.root, [url]));
     await serving(third.app);
     expect(rootKeysOf(third)).toEqual(rootKeysOf(first));

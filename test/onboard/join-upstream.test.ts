@@ -17,6 +17,7 @@ import {
   testApp,
   type Workspace,
 } from '../support/development-kms.js';
+import { openWindow } from '../support/kms/admin-client.js';
 import { post, serving } from '../support/kms/onboard-client.js';
 import { restart, start, stopAll, stops, unattended } from '../support/kms/replicas.js';
 import { keys as rootKeys } from '../support/kms/root-keys.js';
@@ -177,7 +178,8 @@ it('keeps no keys that are not those of the certificates which the source publis
 
 it('gives an existing KMS that joins it the answers that one took', async () => {
   const joins = JSON.parse(readFileSync(at('joiner/joins.json'), 'utf8')) as readonly Join[];
-  const { port } = await startOurs(at('joiner/dir'));
+  const { port, workspace } = await startOurs(at('joiner/dir'));
+  await openWindow(workspace);
   const replayed = joins.find((other) => other.case === 'an existing KMS joins ours');
   expect(replayed?.connections).toHaveLength(2);
   for (const { client, exchanges } of replayed?.connections ?? []) {

@@ -103,7 +103,7 @@ describe('a KMS with core.expected_root', () => {
 describe('a starting KMS', () => {
   it('says whose keys it has, who decides, how long its certificates are good and what has no effect', async () => {
     const workspace = createWorkspace();
-    const url = 'https://operator:password@policy.example/kms?token=secret';
+    const url = 'https://operator:password@localhost:1/kms?token=secret';
     await (await start(workspace, AUTO)).app.stop(0);
     const { app, lines } = await start(workspace, {
       ...AUTO,
@@ -115,7 +115,7 @@ describe('a starting KMS', () => {
     });
     const text = lines.join('\n');
     const root = await storedRoot(workspace);
-    expect(text).toContain('policy: webhook https://policy.example/kms\n');
+    expect(text).toContain('policy: webhook https://localhost:1/kms\n');
     expect(text).toMatch(
       new RegExp(
         `keys of root ${root}, in ${workspace.keys}; certificates end: root CA \\d{4}-\\d\\d-\\d\\d, temporary CA \\d{4}-\\d\\d-\\d\\d, RPC \\d{4}-\\d\\d-\\d\\d`,

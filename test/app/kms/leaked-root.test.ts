@@ -22,7 +22,6 @@ import { post, serving } from '../../support/kms/onboard-client.js';
 import { restart, start, type Started, startSource, stopAll, stops } from '../../support/kms/replicas.js';
 import { fileGovernance, newestRoot, pinnedClient, verifier } from '../../support/kms/rotation.js';
 import { openSession, type SessionClient } from '../../support/session-client.js';
-import { sparePort } from '../../../src/cli/dev/free-port.js';
 import type { ClientIdentity } from '../../support/tls-client.js';
 
 const APP = testApp('application');
@@ -172,7 +171,7 @@ it('a renewed certificate of a later root fits the key in memory', async () => {
 
 it('a joining KMS that requires bound sessions gives its token to no server with a copied TLS key', async () => {
   const copy = copyOf(
-    await startSource({ admin: { enabled: true, port: await sparePort(), tls: {}, auth_token: 't' } }),
+    await startSource()
   );
   const replica = await start({ require_session_binding: true });
   for (const [status, body, reason] of [

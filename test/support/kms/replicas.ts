@@ -35,8 +35,11 @@ export async function startSource(core: Record<string, unknown> = {}, apps: read
   return { app, port, workspace, url, root };
 }
 
-/** Stops a KMS and starts it again on the same files. */
+/** Stops a KMS and starts it again on the same files, with an open window. */
 export async function restart({ app, workspace }: Started, core: Record<string, unknown> = {}): Promise<KmsApp> {
   await app.stop(500);
-  return new Replica({ core, workspace, endsWith: stops }).start();
+  const replica = new Replica({ core, workspace, endsWith: stops });
+  const again = await replica.start();
+  if (replica.isServing) await replica.openWindow();
+  return again;
 }
