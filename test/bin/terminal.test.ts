@@ -57,7 +57,7 @@ test('the commands on the terminal of a new KMS make it ready, and its audit rec
 
   const lines = screen().split('\n');
   expect(lines.filter((one) => /simulated|trust anchor|development root|Verifiers refuse/.test(one))).toHaveLength(1);
-  expect(await line('(unpinned-root)')).toMatch(/^unsafe: a lost disk/);
+  expect(await line('core.audit.insecure_no_disk, ')).toMatch(/^unsafe: weak choices: /);
   expect(await line('made a new root')).toMatch(/^[\d:]{8} warning: /);
   expect(lines.filter((one) => one.includes('"level"') && !one.includes('"msg":"audit"'))).toEqual([]);
   const saved = join(directory, 'screen');

@@ -1,17 +1,28 @@
 // The settings of the KMS that are refused together, since they would give keys away or trap the root.
 import { isLoopback, isLoopbackUrl } from '../../lib/encoding/loopback.js';
-import { replacesRoots } from '../../verifier/config/root-ca-config.js';
-import { isOpenToAll, MIN_TOKEN } from './admin-config.js';
-import type { KmsConfig } from './kms-config.js';
+import { replacesRoots, type RootFiles } from '../../verifier/config/root-ca-config.js';
+import { type AdminConfig, isOpenToAll, MIN_TOKEN } from './admin-config.js';
+import type { AuthApiConfig } from './auth-api-config.js';
+import type { HandoverMode } from '../release/handover.js';
+
+interface Settings {
+  readonly admin: AdminConfig;
+  readonly attestation: { readonly rootCa: RootFiles };
+  readonly attestRpcCert: boolean;
+  readonly authApi: AuthApiConfig;
+  readonly handover: HandoverMode;
+  readonly image: { readonly verify: boolean };
+  readonly nitroTpmKeyRelease: boolean;
+}
 
 const NEEDS_SIMULATED_ROOTS = 'needs simulated roots in core.attestation.root_ca';
 
 /** Each problem as `key: cause and step`. */
-export function unsafeSettings(config: KmsConfig): string[] {
+export function unsafeSettings(config: Settings): string[] {
   return [...policyProblems(config), ...adminProblems(config), ...realHardwareProblems(config)];
 }
 
-function* policyProblems(config: KmsConfig): Iterable<string> {
+function* policyProblems(config: Settings): Iterable<string> {
   const { authApi: api } = config;
   if (api.type === 'dev' && servesRealMachines(config))
     yield 'core.auth_api.type: "dev" would give keys to every real machine there is: choose another policy, or replace core.attestation.root_ca.tdx and .aws_nitro_enclave, and the root of each platform whose key release is on';
@@ -25,11 +36,11 @@ function* policyProblems(config: KmsConfig): Iterable<string> {
 }
 
 /** GCP machines also need the TDX root, and AMD's built-in roots are not trusted under the development policy. */
-function servesRealMachines({ attestation: { rootCa }, nitroTpmKeyRelease }: KmsConfig): boolean {
+function servesRealMachines({ attestation: { rootCa }, nitroTpmKeyRelease }: Settings): boolean {
   return rootCa.tdx === null || rootCa.awsNitroEnclave === null || (nitroTpmKeyRelease && rootCa.awsNitroTpm === null);
 }
 
-function* adminProblems({ admin: { tcp } }: KmsConfig): Iterable<string> {
+function* adminProblems({ admin: { tcp } }: Settings): Iterable<string> {
   if (tcp === null) return;
   if (tcp.token !== null && tcp.tokenHash !== null)
     yield 'core.admin.auth_token: would open the admin port beside core.admin.auth_token_hash: keep one';
@@ -42,7 +53,7 @@ function* adminProblems({ admin: { tcp } }: KmsConfig): Iterable<string> {
     yield 'core.admin.tls: is missing, so credentials would cross the network in clear: set it to {}, or core.admin.address to loopback';
 }
 
-function* realHardwareProblems(config: KmsConfig): Iterable<string> {
+function* realHardwareProblems(config: Settings): Iterable<string> {
   if (replacesRoots(config.attestation.rootCa)) return;
   if (!config.attestRpcCert)
     yield `core.attest_rpc_cert: with false, clients cannot tell this KMS from any other process, which ${NEEDS_SIMULATED_ROOTS}: remove it`;

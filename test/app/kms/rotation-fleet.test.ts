@@ -117,17 +117,17 @@ it.each(sampleOf('rotation under load', POLICIES, 1))(
       enabled: true,
       port: await sparePort(),
       tls: {},
-      auth_token: 'token',
+      auth_token: 'the token of the administrators',
     };
     await respawn(a, { auth_api: owner.authApi, admin });
     const first = await newestRoot(a.workspace);
     await owner.register(first);
     await lists(a, 0, 'current');
-    writeFileSync(c.path('token'), 'token\n');
+    writeFileSync(c.path('the token of the administrators'), 'token\n');
     const common = { auth_api: owner.authApi, expected_root: first.k256_pubkey };
     await Promise.all([
       respawn(b, { ...common, join: [`https://localhost:${a.port}`], keyring_dir: b.path('keyring') }),
-      respawn(c, { ...common, join: [`https://localhost:${admin.port}`], join_token_file: c.path('token') }),
+      respawn(c, { ...common, join: [`https://localhost:${admin.port}`], join_token_file: c.path('the token of the administrators') }),
     ]);
 
     const current = new Load(await Promise.all(fleet.map(unpinned)));
