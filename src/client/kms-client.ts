@@ -46,7 +46,13 @@ export interface KmsClient extends KmsKeySource {
   /**
    * PEM chain, leaf first (notes/kms.md section 13.6), from any KMS under a root known beforehand. `csr` is version 2.
    */
-  signCert(csr: Uint8Array, signature: Uint8Array, vmConfig: string, signal?: AbortSignal, proof?: Uint8Array | null): Promise<readonly string[]>;
+  signCert(
+    csr: Uint8Array,
+    signature: Uint8Array,
+    vmConfig: string,
+    signal?: AbortSignal,
+    proof?: Uint8Array | null,
+  ): Promise<readonly string[]>;
   /** These trust the KMS as `signCert` does. Their messages are written and read in guest-agent/. */
   getMeta(signal: AbortSignal): Promise<ResponseOf<'GetMeta'>>;
   getSealedEnvPubKey(appId: Uint8Array, signal: AbortSignal): Promise<ResponseOf<'GetSealedEnvPubKey'>>;

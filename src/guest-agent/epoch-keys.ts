@@ -33,7 +33,12 @@ export async function bootEpochs(boot: EpochKeys): Promise<EpochPair> {
 
 /** Proves with the keys of the boot. While their epochs are unknown there is no proof, which only some calls need. */
 export function proverOf(boot: EpochKeys): Prove {
-  return proveWith(() => bootEpochs(boot).then((epochs) => proofKeyOf(boot.k256Key, epochs), () => null));
+  return proveWith(() =>
+    bootEpochs(boot).then(
+      (epochs) => proofKeyOf(boot.k256Key, epochs),
+      () => null,
+    ),
+  );
 }
 
 async function orBootEpochs(boot: EpochKeys, rootEpoch?: number | null, appEpoch?: number | null): Promise<EpochPair> {

@@ -38,7 +38,11 @@ const MAX_ALT_NAMES = 256;
 const MAX_ALT_NAME = 255;
 
 export function createTlsKeys({ evidence, signer, k256Key, random, proofs }: TlsKeysOptions): TlsKeys {
-  const certified = async (key: P256Key, wanted: WantedCertificate & Pick<CertificateRequest, 'proof'>, options?: EvidenceOptions): Promise<TlsKey> => {
+  const certified = async (
+    key: P256Key,
+    wanted: WantedCertificate & Pick<CertificateRequest, 'proof'>,
+    options?: EvidenceOptions,
+  ): Promise<TlsKey> => {
     const attest = async (): ReturnType<EvidenceSource['attest']> => {
       try {
         return await evidence.attest(certificateReportData(key.spki), options);

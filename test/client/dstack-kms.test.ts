@@ -87,7 +87,15 @@ function spkiOf(pem: string): string {
 function program(options: Partial<DstackKmsOptions> = {}, Kms = DstackKms): DstackKms {
   const attest = async (reportData: Uint8Array): Promise<Uint8Array> =>
     bytes((await agent.attest(reportData)).attestation);
-  return new Kms({ urls: [url], root, attest, proofKey, trustRoots, sources: { ...NO_SOURCES, collateral }, ...options });
+  return new Kms({
+    urls: [url],
+    root,
+    attest,
+    proofKey,
+    trustRoots,
+    sources: { ...NO_SOURCES, collateral },
+    ...options,
+  });
 }
 
 describe('DstackKms', () => {

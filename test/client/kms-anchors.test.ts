@@ -60,7 +60,13 @@ function clientOf(url: string, more: Partial<KmsClientOptions> = {}, of = kms): 
 
 function issuerOn(client: KmsClient) {
   const replicas = new KmsReplicas([{ url: '', client }]);
-  return createKmsSvidIssuer({ replicas, evidence: machine, prove: async () => null, vmConfig: '', random: randomBytes });
+  return createKmsSvidIssuer({
+    replicas,
+    evidence: machine,
+    prove: async () => null,
+    vmConfig: '',
+    random: randomBytes,
+  });
 }
 
 async function chainFrom(client: KmsClient, key = randomP256Key(randomBytes)): Promise<readonly string[]> {

@@ -9,11 +9,19 @@ const [key, NOW, LATEST] = [randomP256Key(randomBytes), 1000, 1000n + 3650n * 86
 const proofKey = { key: randomBytes(32), rootEpoch: 1, appEpoch: 2 };
 const CLIENT = { embedQuote: true, clientAuth: true, serverAuth: false, notAfter: null };
 const proofOf = (wanted: object, of: typeof proofKey | null = proofKey) =>
-  proofForCertificate(key, { ...CLIENT, ...wanted } as never, proveWith(() => of), NOW);
+  proofForCertificate(
+    key,
+    { ...CLIENT, ...wanted } as never,
+    proveWith(() => of),
+    NOW,
+  );
 
-it.each([{ embedQuote: false }, { clientAuth: false }, { serverAuth: true }])('a certificate with %j gets no proof', async (wanted) => {
-  expect(await proofOf(wanted)).toBeNull();
-});
+it.each([{ embedQuote: false }, { clientAuth: false }, { serverAuth: true }])(
+  'a certificate with %j gets no proof',
+  async (wanted) => {
+    expect(await proofOf(wanted)).toBeNull();
+  },
+);
 
 it.each([
   [null, LATEST],

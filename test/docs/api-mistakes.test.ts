@@ -40,7 +40,11 @@ const MISTAKES = [
     400,
     'invalid type: string "app.example", expected a sequence at line 1 column 26 (field `alt_names`)',
   ],
-  ['/GetKey -d \'{"path":"a","name":"b"}\'', 400, "GetKey has no field `name`: write `path`. Upstream's agent ignores `name`, and would give one key for all names"],
+  [
+    '/GetKey -d \'{"path":"a","name":"b"}\'',
+    400,
+    "GetKey has no field `name`: write `path`. Upstream's agent ignores `name`, and would give one key for all names",
+  ],
   ['/GetQuote?report_data=hello', 400, 'report_data: Odd number of digits'],
   [
     '/Attest -d \'{"report_data":"EjSt"}\'',

@@ -89,7 +89,9 @@ it("where proofs are waived, a caller who chooses the attested bytes gets the ap
   const client = new DstackClient(directory.dstackSock);
   const info = await client.info();
   const workspace = createWorkspace();
-  const apps = { [info.app_id]: { composeHashes: [info.compose_hash], allowAnyDevice: true, insecureKeysWithoutProof: true } };
+  const apps = {
+    [info.app_id]: { composeHashes: [info.compose_hash], allowAnyDevice: true, insecureKeysWithoutProof: true },
+  };
   writeFileSync(workspace.policyFile, JSON.stringify({ osImages: [hex(IMAGE)], apps }));
   const onboard = { address: '127.0.0.1', port: 0, auto_bootstrap_domain: 'localhost' };
   const kms = createRootedKms(configOf(workspace, { insecure_skip_self_authorization: true, onboard }), { clock });

@@ -116,7 +116,11 @@ export function enclaveOf(app: TestApp, pcrs: readonly Uint8Array[] = developmen
  * An RA-TLS client certificate with evidence of `machine`, under the temporary CA of the KMS on `port`.
  * @param proofKey for a machine that has booted
  */
-export async function attestedIdentity(port: number, machine: EvidenceSource, proofKey?: ProofKey): Promise<NonNullable<ClientIdentity>> {
+export async function attestedIdentity(
+  port: number,
+  machine: EvidenceSource,
+  proofKey?: ProofKey,
+): Promise<NonNullable<ClientIdentity>> {
   const anonymous = new TlsClient(port);
   const tempCa = (await anonymous.call('GetTempCaCert')).json();
   anonymous.close();

@@ -160,7 +160,8 @@ export async function prepare(
     compose,
     runtimeEventLog,
     // A simulated machine boots with each start of its agent.
-    proofKeyFile: overrides.proofKeyFile ?? (evidence.development || evidence.emitEvent === null ? null : PROOF_KEY_FILE),
+    proofKeyFile:
+      overrides.proofKeyFile ?? (evidence.development || evidence.emitEvent === null ? null : PROOF_KEY_FILE),
     sys,
     evidence,
     gpus,

@@ -63,7 +63,11 @@ export function machineOf(workspace: Workspace, app: Application): EvidenceSourc
  * @param tempCa PEM texts; the key is public by design (notes/kms.md section 10)
  * @param proofKey of the application; null for a machine that is still booting
  */
-export async function attestedPair(machine: Pick<EvidenceSource, 'attest'>, tempCa: ClientPair, proofKey: ProofKey | null = null): Promise<ClientPem> {
+export async function attestedPair(
+  machine: Pick<EvidenceSource, 'attest'>,
+  tempCa: ClientPair,
+  proofKey: ProofKey | null = null,
+): Promise<ClientPem> {
   const key = randomP256Key(randomBytes);
   const reportData = certificateReportData(key.spki);
   const attestation = encodeAttestation(stripForCertificate(await machine.attest(reportData)));

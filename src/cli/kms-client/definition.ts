@@ -59,9 +59,10 @@ function clientCommand(name: string, description: string): Command {
     .option('--app-epoch <number>', "generation of the application's keys, if not the current one")
     .option('--sys-config <file>', "the host's .sys-config.json, if it is not in the usual place")
     .addOption(
-      new Option('--agent <socket>', 'get evidence and the proof key from this guest agent; needed on a machine that has booted').conflicts(
-        'sysConfig',
-      ),
+      new Option(
+        '--agent <socket>',
+        'get evidence and the proof key from this guest agent; needed on a machine that has booted',
+      ).conflicts('sysConfig'),
     )
     .option('--collateral <file>', 'verify the KMS with this collateral, without asking the vendors')
     .option('--insecure-tdx-root <file>', "trust this root in place of Intel's, for a simulated KMS")

@@ -39,7 +39,12 @@ export function identityFor(keys: AppKeys & EpochKeys, inputs: KeyInputs, shown:
     return { ...none, tried: Promise.resolve(), svidEnding: () => null, close: async () => {} };
   }
   const files = directory === null ? null : new IdentityFiles(directory);
-  const kms = { replicas: replicasOf(keys, inputs, 'a KMS gave no identity'), evidence, prove: proverOf(keys), vmConfig: kmsVmConfig(inputs) };
+  const kms = {
+    replicas: replicasOf(keys, inputs, 'a KMS gave no identity'),
+    evidence,
+    prove: proverOf(keys),
+    vmConfig: kmsVmConfig(inputs),
+  };
   const common = { timing: SYSTEM_TIMING, clock, log };
   let svidEnding: Ending | null = null;
   const x509 = new WorkloadIdentity({

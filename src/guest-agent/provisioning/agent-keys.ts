@@ -186,7 +186,13 @@ export function replicasOf(keys: AppKeys & EpochKeys, inputs: KeyInputs, failure
     .map(prpcUrl);
   const replicas = [...new Set([...first, ...others])].map((url) => ({
     url,
-    client: kmsClient(inputs, { url, rootPem: caCert, rootSpki: keyProviderId(keyProvider), rootSigner, prove: proverOf(keys) }),
+    client: kmsClient(inputs, {
+      url,
+      rootPem: caCert,
+      rootSpki: keyProviderId(keyProvider),
+      rootSigner,
+      prove: proverOf(keys),
+    }),
   }));
   const onFailure = (url: string, error: unknown): void =>
     inputs.log.warn({ url, error: messageChain(error) }, failure);

@@ -83,7 +83,14 @@ export async function signCertificate(
   const sessionBound = boundMachine !== null;
   const caller = { verified, vmConfig, launchTicket, gpuBootRecord, sessionBound, boundMachine, shownRoot };
   const admission = await admit(
-    { ...caller, trustedRoot, subject: config.subject, view: 'boot-time', operation: 'app_get_cert', needsNoProof: true },
+    {
+      ...caller,
+      trustedRoot,
+      subject: config.subject,
+      view: 'boot-time',
+      operation: 'app_get_cert',
+      needsNoProof: true,
+    },
     rules,
   );
   const { bootInfo, keyEpochs } = admission;

@@ -4,7 +4,8 @@ import { expect, it } from 'vitest';
 import { formatRuntimeLogLine } from '../../../src/attestation/event-log/runtime-log.js';
 import { RunningApplication } from '../../support/kms/running-application.js';
 
-const eventsOf = async ({ machine }: RunningApplication) => (await machine.attest(new Uint8Array(64))).stack.runtimeEvents;
+const eventsOf = async ({ machine }: RunningApplication) =>
+  (await machine.attest(new Uint8Array(64))).stack.runtimeEvents;
 const namesOf = async (running: RunningApplication) => (await eventsOf(running)).map(({ event }) => event);
 
 /** Writes the log that a machine keeps beside its register. */

@@ -170,9 +170,7 @@ it('a renewed certificate of a later root fits the key in memory', async () => {
 });
 
 it('a joining KMS that requires bound sessions gives its token to no server with a copied TLS key', async () => {
-  const copy = copyOf(
-    await startSource()
-  );
+  const copy = copyOf(await startSource());
   const replica = await start({ require_session_binding: true });
   for (const [status, body, reason] of [
     [401, '', 'wants the admin token before it has proved the session'],

@@ -4,6 +4,7 @@ import { createKmsApp, type KmsApp } from '../../../src/app/kms/kms.js';
 import { rootEpochHash } from '../../../src/kms/keys/keyring.js';
 import { attestedClient, clock, configOf, createWorkspace, machineOf, testApp } from '../../support/development-kms.js';
 import { PolicyService } from '../../support/policy-service.js';
+import { openWindow } from '../../support/kms/admin-client.js';
 import { portOf } from '../../support/recorded-kms.js';
 import { TlsClient } from '../../support/tls-client.js';
 
@@ -23,12 +24,14 @@ beforeAll(async () => {
   const auth_api = { type: 'webhook', webhook: { url, calls: 'authorize' } };
   const onboard = { address: '127.0.0.1', port: 0, auto_bootstrap_domain: 'localhost' };
   const write = (fields: object, message: string): void => void logged.push(`${message} ${JSON.stringify(fields)}`);
-  kms = createKmsApp(configOf(createWorkspace(), { auth_api, onboard }), {
+  const workspace = createWorkspace();
+  kms = createKmsApp(configOf(workspace, { auth_api, onboard }), {
     clock,
     log: { info: write, warn: write, error: write },
   });
   await kms.start();
   expect(service.take().map(({ path, body }) => body['operation'] ?? path)).toEqual(['kms_bootstrap', '/']);
+  await openWindow(workspace);
   roots = await rootsOf(portOf(kms));
   client = await attestedClientOnceRegistered();
 });

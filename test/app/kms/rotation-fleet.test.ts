@@ -119,15 +119,15 @@ it.each(sampleOf('rotation under load', POLICIES, 1))(
       tls: {},
       auth_token: 'the token of the administrators',
     };
-    await respawn(a, { auth_api: owner.authApi, admin });
+    await respawn(a, { auth_api: owner.authApi, admin, handover: 'insecure-always' });
     const first = await newestRoot(a.workspace);
     await owner.register(first);
     await lists(a, 0, 'current');
-    writeFileSync(c.path('the token of the administrators'), 'token\n');
-    const common = { auth_api: owner.authApi, expected_root: first.k256_pubkey };
+    writeFileSync(c.path('token'), `${admin.auth_token}\n`);
+    const common = { handover: 'insecure-always', auth_api: owner.authApi, expected_root: first.k256_pubkey };
     await Promise.all([
       respawn(b, { ...common, join: [`https://localhost:${a.port}`], keyring_dir: b.path('keyring') }),
-      respawn(c, { ...common, join: [`https://localhost:${admin.port}`], join_token_file: c.path('the token of the administrators') }),
+      respawn(c, { ...common, join: [`https://localhost:${admin.port}`], join_token_file: c.path('token') }),
     ]);
 
     const current = new Load(await Promise.all(fleet.map(unpinned)));

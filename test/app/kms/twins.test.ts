@@ -73,6 +73,7 @@ async function startKms(evidence: Pick<EvidenceSource, 'attest'> = listed): Prom
     apps: { [hex(APP.appId)]: { composeHashes: [hex(APP.composeHash)], allowAnyDevice: true } },
   });
   await kms.start();
+  await kms.openWindow();
   return kms;
 }
 

@@ -61,7 +61,11 @@ it('an agent must make evidence that the KMS accepts', async () => {
   const { directory, startAgent } = await site();
   await startAgent();
   const asking = (address: string, more = {}) => {
-    const config = configOf(workspace, { handover: 'off', evidence: { source: 'agent', agent_address: address }, ...more });
+    const config = configOf(workspace, {
+      handover: 'off',
+      evidence: { source: 'agent', agent_address: address },
+      ...more,
+    });
     return row(tryEvidence(config, attestOwnMachine(config, {})));
   };
   const agent = `unix:${directory.dstackSock}`;

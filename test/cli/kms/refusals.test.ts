@@ -27,7 +27,15 @@ import { refusedWith } from '../../support/refused-with.js';
 const newPath = (): string => join(newDirectory(onTestFinished), 'given.json');
 const configWith = (core = {}) =>
   parseKmsConfig(
-    { core: { cert_dir: newDirectory(onTestFinished), auth_api: { type: 'dev' }, attestation: NAMED_ROOTS, handover: 'off', ...core } },
+    {
+      core: {
+        cert_dir: newDirectory(onTestFinished),
+        auth_api: { type: 'dev' },
+        attestation: NAMED_ROOTS,
+        handover: 'off',
+        ...core,
+      },
+    },
     '',
   );
 

@@ -14,8 +14,18 @@ const USUAL = { logged: BOOTING, keyProvider: KMS, isFetched: false, measuresPro
 
 it.each([
   ['fetched keys', { isFetched: true }, ['os-image-hash', 'key-provider', 'system-ready'], true],
-  ['fetched keys after a boot flow', { isFetched: true, logged: ['app-id', 'system-ready'] }, ['os-image-hash', 'key-provider', 'system-ready'], true],
-  ['fetched keys without a file', { isFetched: true, stores: false }, ['os-image-hash', 'key-provider', 'system-ready'], false],
+  [
+    'fetched keys after a boot flow',
+    { isFetched: true, logged: ['app-id', 'system-ready'] },
+    ['os-image-hash', 'key-provider', 'system-ready'],
+    true,
+  ],
+  [
+    'fetched keys without a file',
+    { isFetched: true, stores: false },
+    ['os-image-hash', 'key-provider', 'system-ready'],
+    false,
+  ],
   ['a keys file', {}, ['system-ready'], true],
   ['a keys file after a boot flow', { logged: ['app-id', 'system-ready'] }, [], false],
   ['a keys file on a machine that names no application', { logged: [] }, [], false],
@@ -25,7 +35,10 @@ it.each([
   const { logged, keyProvider, isFetched, measuresProvisioning, stores } = { ...USUAL, ...change };
   const { path } = agentDirectory();
   const [runtimeEventLog, file] = [join(path, 'events.log'), join(path, 'proof-key.json')];
-  writeFileSync(runtimeEventLog, logged.map((event) => formatRuntimeLogLine({ event, payload: new Uint8Array(), version: 1 })).join(''));
+  writeFileSync(
+    runtimeEventLog,
+    logged.map((event) => formatRuntimeLogLine({ event, payload: new Uint8Array(), version: 1 })).join(''),
+  );
   const evidence = tdx();
   const events = async () => (await evidence.attest(new Uint8Array(64))).stack.runtimeEvents.map(({ event }) => event);
   const before = await events();

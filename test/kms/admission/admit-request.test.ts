@@ -40,7 +40,10 @@ function throwing(error: Error, hasEpochs = false): ReleaseRules {
 
 async function seenByPolicy(request: Partial<AdmissionRequest>): Promise<BootInfo | undefined> {
   let seen: BootInfo | undefined;
-  await admit({ ...caller, ...request }, { ...deciding((info) => ((seen = info), {})), images: null, insecureKeysWithoutProof: true });
+  await admit(
+    { ...caller, ...request },
+    { ...deciding((info) => ((seen = info), {})), images: null, insecureKeysWithoutProof: true },
+  );
   return seen;
 }
 

@@ -36,7 +36,10 @@ describe('ordered evidence', () => {
 
   it("is every document of an enclave's agent, which keeps a caller's nonce", async () => {
     const enclave = nitro();
-    const withNonce = (nonce: Uint8Array) => ({ ...enclave, attest: (bytes: Uint8Array) => enclave.attest(bytes, { nonce }) });
+    const withNonce = (nonce: Uint8Array) => ({
+      ...enclave,
+      attest: (bytes: Uint8Array) => enclave.attest(bytes, { nonce }),
+    });
     expect(isOrdered(await verified(enclave))).toBe(false);
     expect(isOrdered(await verified(withNonce(new Uint8Array())))).toBe(false);
     expect(isOrdered(await verified(withNonce(Uint8Array.of(0))))).toBe(true);
@@ -71,11 +74,19 @@ function proofOf([rootEpoch, appEpoch]: Pair, end = NOW, { appId } = app): Uint8
   return makeProof(key, running.reportData, BigInt(end));
 }
 
-function outcomeOf(request: Partial<ProofRequest>, decided = {}, [rootEpoch, appEpoch]: Pair = [0, 0], isWaived = false) {
+function outcomeOf(
+  request: Partial<ProofRequest>,
+  decided = {},
+  [rootEpoch, appEpoch]: Pair = [0, 0],
+  isWaived = false,
+) {
   const decision = { gatewayAppId: '', ...decided };
   const allowed = { appId: hex(app.appId), decision, granted: { rootEpoch, appEpoch }, keyring };
   try {
-    checkProof({ verified: running, ...request }, allowed, { insecureKeysWithoutProof: isWaived, clock: () => NOW + 0.5 });
+    checkProof({ verified: running, ...request }, allowed, {
+      insecureKeysWithoutProof: isWaived,
+      clock: () => NOW + 0.5,
+    });
     return 'accepted';
   } catch (error) {
     return (error as { code?: string }).code;
@@ -84,7 +95,12 @@ function outcomeOf(request: Partial<ProofRequest>, decided = {}, [rootEpoch, app
 
 it('demands a proof only of ordered evidence, in the request or of its session, unless that is waived', () => {
   const garbage = { proof: randomBytes(48) };
-  for (const request of [{}, { proof: new Uint8Array() }, { verified: booting, boundMachine: running }, { boundMachine: booting }])
+  for (const request of [
+    {},
+    { proof: new Uint8Array() },
+    { verified: booting, boundMachine: running },
+    { boundMachine: booting },
+  ])
     expect(outcomeOf(request)).toBe('PROOF_MISSING');
   expect(outcomeOf({}, { insecureKeysWithoutProof: false })).toBe('PROOF_MISSING');
   for (const request of [{ verified: booting }, { verified: booting, boundMachine: booting }, { needsNoProof: true }])
@@ -97,8 +113,14 @@ it('takes a proof of any held epoch, and none with a changed byte, of another ap
   const proof = proofOf([3, 7]);
   expect(outcomeOf({ proof })).toBe('accepted');
   for (let at = 0; at < proof.length; at++)
-    expect(outcomeOf({ proof: Uint8Array.from(proof).with(at, (proof[at] ?? 0) ^ 7) }), `byte ${at}`).toBe('PROOF_INVALID');
-  for (const wrong of [proof.subarray(1), Buffer.concat([proof, proof]), proofOf([3, 7], NOW, { ...app, appId: randomBytes(20) })])
+    expect(outcomeOf({ proof: Uint8Array.from(proof).with(at, (proof[at] ?? 0) ^ 7) }), `byte ${at}`).toBe(
+      'PROOF_INVALID',
+    );
+  for (const wrong of [
+    proof.subarray(1),
+    Buffer.concat([proof, proof]),
+    proofOf([3, 7], NOW, { ...app, appId: randomBytes(20) }),
+  ])
     expect(outcomeOf({ proof: wrong })).toBe('PROOF_INVALID');
   expect(outcomeOf({ proof, verified: { ...running, reportData: randomBytes(64) } })).toBe('PROOF_INVALID');
   expect(outcomeOf({ proof: proofOf([3, 7], NOW - 1) })).toBe('PROOF_EXPIRED');

@@ -124,7 +124,11 @@ export class Operator {
       const { temp_ca_cert: cert, temp_ca_key: key } = await call('GetTempCaCert');
       const machine = machineOf(this.practice.workspace, APP);
       await machine.emitEvent?.('system-ready', new Uint8Array());
-      this.#identity = await attestedPair(machine, { cert: String(cert), key: String(key) }, proofKeyOfApp(this.practice));
+      this.#identity = await attestedPair(
+        machine,
+        { cert: String(cert), key: String(key) },
+        proofKeyOfApp(this.practice),
+      );
     }
     return call('GetKey', { name: 'a' }).then(({ key, error }) => String(key ?? error), String);
   }

@@ -83,7 +83,10 @@ export async function restoredFleet(practice: Practice, served: string) {
       for (const name of NAMES) {
         const machine = machineOf(workspace, { ...APP, composeHash: VERSIONS[name] });
         await machine.emitEvent?.('system-ready', new Uint8Array());
-        identities.set(name, await attestedPair(machine, { cert: String(cert), key: String(key) }, proofKeyOfApp(practice)));
+        identities.set(
+          name,
+          await attestedPair(machine, { cert: String(cert), key: String(key) }, proofKeyOfApp(practice)),
+        );
       }
     },
     /** The report, which must have one problem and no other. */

@@ -13,6 +13,7 @@ import { everyPlatform } from '../any-platform.js';
 import { clock, configOf, createWorkspace, machineOf, testApp } from '../development-kms.js';
 import { openSession } from '../session-client.js';
 import { verified } from './callers.js';
+import { openWindow } from './admin-client.js';
 import { serving } from './onboard-client.js';
 import { RELEASING } from './releasing-methods.js';
 
@@ -43,6 +44,7 @@ export async function kmsForEveryPlatform(core: object = {}, calls?: string) {
   onTestFinished(() => kms.stop(0));
   await kms.start();
   const port = await serving(kms);
+  await openWindow(workspace);
 
   return {
     cache,

@@ -57,7 +57,13 @@ export const RELEASING = {
       const { challenge } = asker;
       const reportData = svidReportData(key.spki, challenge);
       const attestation = await evidence(asker, reportData);
-      return { public_key: key.spki, challenge, attestation, signature: key.sign(reportData), ...proved(asker, reportData) };
+      return {
+        public_key: key.spki,
+        challenge,
+        attestation,
+        signature: key.sign(reportData),
+        ...proved(asker, reportData),
+      };
     },
     gives: 'certificate',
   },

@@ -116,7 +116,12 @@ export function pinnedClient(port: number, app: TestApp, pin: ListedRoot): KmsCl
 }
 
 /** The same on any machine. @param pin hex; null for none */
-export function clientOn(port: number, evidence: EvidenceSource, pin: string | null, proofKey: ProofKey | null = null): KmsClient {
+export function clientOn(
+  port: number,
+  evidence: EvidenceSource,
+  pin: string | null,
+  proofKey: ProofKey | null = null,
+): KmsClient {
   return createKmsClient({
     prove: proveWith(() => proofKey),
     url: `https://localhost:${port}`,

@@ -46,7 +46,11 @@ export class RunningApplication {
   }
 
   /** @param core further settings of the KMS */
-  static async start(platform: MachineName, core: object = {}, proofKeyFile = 'proof-key.json'): Promise<RunningApplication> {
+  static async start(
+    platform: MachineName,
+    core: object = {},
+    proofKeyFile = 'proof-key.json',
+  ): Promise<RunningApplication> {
     const kms = new Replica();
     kms.core = { ...everyPlatform(kms.workspace), identity: { issuer: 'https://issuer.example' }, ...core };
     kms.policy = '{}';
@@ -143,7 +147,8 @@ export class RunningApplication {
   async released(caller: Caller = {}): Promise<Record<string, string>> {
     const { evidence = this.oracle, proofKey = null, isBound = false, epochs = {} } = caller;
     const prove = proveWith(() => proofKey);
-    const identity = caller.identity ?? (await makeClientCertificate(null, { evidence, prove, clock, random: randomBytes }));
+    const identity =
+      caller.identity ?? (await makeClientCertificate(null, { evidence, prove, clock, random: randomBytes }));
     const session = await openSession('prpc over HTTP/1.1', this.kms.port, { key: identity.key, cert: identity.cert });
     cleanups.push(() => session.close());
     if (isBound) {
@@ -157,7 +162,10 @@ export class RunningApplication {
       const challenge = (await session.call('GetIdentityBundle')).bytes('challenge');
       const { request, gives } = RELEASING[method];
       const message = await request({ machine: evidence, challenge, proofKey });
-      const { json } = await session.call(method, FOR_KEYS.some((one) => one === method) ? { ...message, ...epochs } : message);
+      const { json } = await session.call(
+        method,
+        FOR_KEYS.some((one) => one === method) ? { ...message, ...epochs } : message,
+      );
       outcomes[method.slice(4)] = json[gives] === undefined ? String(json['error']) : 'released';
     }
     return outcomes;

@@ -130,8 +130,13 @@ export class Guest {
   }
 
   /** The keys of given epochs, for a machine that has measured its key provider. */
-  async keys(port: number, at: Pick<Instance, 'anchor' | 'keys' | 'machine'>, { rootEpoch, appEpoch }: Epochs): Promise<Keys> {
-    if (this.deployment.flow === 'own') return (await this.#ownKeys(port, at.machine, { rootEpoch, appEpoch }, proofKeyIn(at.keys))).keys;
+  async keys(
+    port: number,
+    at: Pick<Instance, 'anchor' | 'keys' | 'machine'>,
+    { rootEpoch, appEpoch }: Epochs,
+  ): Promise<Keys> {
+    if (this.deployment.flow === 'own')
+      return (await this.#ownKeys(port, at.machine, { rootEpoch, appEpoch }, proofKeyIn(at.keys))).keys;
     return keysIn(
       await this.#call(port, at, 'GetAppKey', { api_version: 1, root_epoch: rootEpoch, app_epoch: appEpoch }),
     );
@@ -192,7 +197,12 @@ export class Guest {
   }
 
   /** Our client always calls the usual address. */
-  #own<T>(port: number, { evidence }: Machine, use: (client: KmsClient) => Promise<T>, proofKey?: ProofKey): Promise<T> {
+  #own<T>(
+    port: number,
+    { evidence }: Machine,
+    use: (client: KmsClient) => Promise<T>,
+    proofKey?: ProofKey,
+  ): Promise<T> {
     return use(clientOn(port, evidence, this.deployment.pin, proofKey)).catch((error: unknown) => {
       throw error instanceof DstackError ? new Stopped(messageChain(error)) : error;
     });

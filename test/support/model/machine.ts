@@ -43,9 +43,7 @@ export class Credential {
     const { key, attestation, proofKey } = this;
     const validity = defaultValidity(NOW);
     const proof = proofKey && makeProof(proofKey, certificateReportData(key.spki), BigInt(validity.notAfter));
-    const cert = certificatePem(
-      issueRaClient({ spki: key.spki, attestation, validity, proof }, issuer()),
-    );
+    const cert = certificatePem(issueRaClient({ spki: key.spki, attestation, validity, proof }, issuer()));
     return (this.#tls = { cert, context: createSecureContext({ cert, key: p256KeyToPem(key) }) });
   }
 

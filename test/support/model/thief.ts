@@ -202,7 +202,11 @@ export class Thief {
       const replay = { attest: async () => decodeAttestation(credential.attestation) };
       await kms.get(
         method,
-        await RELEASING[method as 'KMS.IssueSvid'].request({ machine: machine?.evidence ?? replay, challenge, proofKey: credential.proofKey }),
+        await RELEASING[method as 'KMS.IssueSvid'].request({
+          machine: machine?.evidence ?? replay,
+          challenge,
+          proofKey: credential.proofKey,
+        }),
       );
       got(method, rules.rootEpoch);
     };

@@ -43,7 +43,10 @@ export class World {
 
   async start(cast: Cast): Promise<void> {
     const apps = Object.keys(cast);
-    await this.fleet.start(apps, apps.filter((app) => !cast[app]?.startsWith('own')));
+    await this.fleet.start(
+      apps,
+      apps.filter((app) => !cast[app]?.startsWith('own')),
+    );
     for (const [app, kind] of Object.entries(cast)) {
       const [flow, unpinned] = kind.split(' ') as [Flow, string?];
       const pin = unpinned ? null : (rootsUpTo(this.fleet.policy, 0)[0] as string);
