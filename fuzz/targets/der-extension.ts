@@ -1,6 +1,7 @@
 import { parsePckExtension, PCK_EXTENSION_OID } from '../../src/attestation/tdx/pck-extension.js';
 import { parseCertificate } from '../../src/lib/x509/certificate.js';
-import { readEvidence, readSpecialUsage } from '../../src/lib/x509/dstack-extensions.js';
+import { claimsOfProof } from '../../src/lib/crypto/key-proof.js';
+import { readEvidence, readProof, readSpecialUsage } from '../../src/lib/x509/dstack-extensions.js';
 import { certificateDistributionPoints } from '../../src/lib/x509/issuing-distribution-point.js';
 import { mutateDer } from '../engine/der-mutator.js';
 import { anyOf } from '../engine/properties.js';
@@ -35,6 +36,7 @@ export const target: Target = {
     anyOf(refusals, [
       () => void readSpecialUsage(certificate),
       () => void readEvidence(certificate),
+      () => void claimsOfProof(readProof(certificate) ?? new Uint8Array()),
       () => void certificateDistributionPoints(extensions.get(DISTRIBUTION_POINTS_OID)?.value ?? new Uint8Array()),
       () => void parsePckExtension(extensions.get(PCK_EXTENSION_OID)?.value ?? new Uint8Array()),
     ]);

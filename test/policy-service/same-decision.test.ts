@@ -59,6 +59,7 @@ const APP: Values<AppRules> = {
   minimumGpuDriver: [undefined, GPU.driverVersion, '560.1.1'],
   minimumGpuVbios: [undefined, GPU.vbiosVersion, '96.00.AF.00.01'],
   requireSessionBinding: [undefined, true, false],
+  insecureKeysWithoutProof: [undefined, true, false],
   identityNames: [undefined, ['a.example.com'], ['a.example.com', 'b.example.com']],
   tokenAudiences: [undefined, [], ['vault']],
   declaredKeys: [undefined, [], ['a']],
@@ -151,6 +152,7 @@ it('a file and the service decide alike, through a sequence of good and broken p
     'declaredKeys',
     'identityNames',
     'requireSessionBinding',
+    'insecureKeysWithoutProof',
   ].map((field) => `"${field}":`);
   const refusals = [
     '"hasKey":false',

@@ -101,7 +101,7 @@ export function isStillBooting(log: string): boolean {
   return hasEvent(log, 'app-id') && !hasEvent(log, 'system-ready');
 }
 
-function hasEvent(log: string, name: BootEventName): boolean {
+export function hasEvent(log: string, name: BootEventName): boolean {
   return new RegExp(String.raw`"event"\s*:\s*"${name}"`).test(bootLog(log));
 }
 

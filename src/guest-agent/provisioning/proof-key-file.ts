@@ -5,7 +5,7 @@ import { parseJsonDocument } from '../../client/json-document.js';
 import { type ProofKey, proofKeyOf } from '../../lib/crypto/key-proof.js';
 import { hex } from '../../lib/encoding/hex.js';
 import type { Log } from '../../lib/log/log.js';
-import { bootFlowWroteKeys, type KeySourceInputs } from './key-source.js';
+import { bootFlowWroteKeys, hasEvent, type KeySourceInputs } from './key-source.js';
 import { readKeysFile, readOwnFile, writeOwnFile } from './keys-file.js';
 
 /** It lasts as long as the measured events: until the machine boots again. */
@@ -39,7 +39,13 @@ export function proofKeyOfThisBoot({ proofKeyFile, config, runtimeEventLog, log 
     };
   }
   const { keysFile } = config.core;
-  return bootFlowWroteKeys(runtimeEventLog) && existsSync(keysFile) ? ofKeys(readKeysFile(keysFile, log, false)) : null;
+  if (bootFlowWroteKeys(runtimeEventLog) && existsSync(keysFile)) return ofKeys(readKeysFile(keysFile, log, false));
+  if (proofKeyFile !== null && hasEvent(runtimeEventLog, 'system-ready'))
+    log.warn(
+      {},
+      `this boot has ended already, and ${proofKeyFile} is missing: if the KMS demands a proof, boot the machine again`,
+    );
+  return null;
 }
 
 function ofKeys({ k256Key, rootEpoch = 0, appEpoch = 0 }: AppKeys): ProofKey {

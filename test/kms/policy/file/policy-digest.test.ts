@@ -47,6 +47,7 @@ it('differs for every field', () => {
     minimumGpuDriver: '550.90.07',
     minimumGpuVbios: '96.00.9F.00.01',
     requireSessionBinding: true,
+    insecureKeysWithoutProof: true,
     identityNames: ['a.example.com'],
     tokenAudiences: [],
     declaredKeys: [],
