@@ -42,7 +42,7 @@ it('the keys and configuration files of the existing services work', async () =>
   writeFileSync(join(etc, 'kms/kms.toml'), existing(etc) + settings);
   writeFileSync(
     join(etc, 'kms/policy.json'),
-    JSON.stringify({ osImages: images, kms: { mrAggregated: [measurement] }, apps: {} }),
+    JSON.stringify({ osImages: images, kms: { mrAggregated: [measurement], allowAnyDevice: true }, apps: {} }),
   );
   const agent = blocksOf(PAGE).find(({ language }) => language === 'toml');
   writeFileSync(join(etc, 'dstack/dstack.toml'), `[default]\nworkers = 8\n\n${agent?.text}`);

@@ -10,7 +10,7 @@ import { sparePort } from '../../src/cli/dev/free-port.js';
 it('an administrator reaches the admin port of the page with its token', async () => {
   const folder = await scratch();
   const { settings, measurement, images } = await createMachine(join(folder, 'machine'));
-  const policy = { osImages: images, kms: { mrAggregated: [measurement] }, apps: {} };
+  const policy = { osImages: images, kms: { mrAggregated: [measurement], allowAnyDevice: true }, apps: {} };
   writeFileSync(join(folder, 'policy.json'), JSON.stringify(policy));
   const core = '[core]\ncert_dir = "keys"\nauth_api = { type = "file", file.path = "policy.json" }\n';
   const machine = settings.replace('[core.onboard]\n', '$&auto_bootstrap_domain = "localhost"\n');

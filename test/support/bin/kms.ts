@@ -1,6 +1,7 @@
 import { setTimeout as delay } from 'node:timers/promises';
 import { onTestFinished } from 'vitest';
-import { createWorkspace, type Workspace } from '../development-kms.js';
+import { configOf, createWorkspace, type Workspace } from '../development-kms.js';
+import { makeFirstRoot } from '../kms/first-root.js';
 import { Replica, STANDALONE } from '../kms/replica.js';
 import { sparePort } from '../../../src/cli/dev/free-port.js';
 import { TlsClient } from '../tls-client.js';
@@ -28,6 +29,7 @@ export async function startKms(
     ...more,
   };
   const configFile = new Replica({ workspace, core, port }).writeConfig('kms.json');
+  await makeFirstRoot(configOf(workspace, core));
   const service = startService(['kms', '-c', configFile], options);
   const client = new TlsClient(port);
   onTestFinished(() => client.close());
