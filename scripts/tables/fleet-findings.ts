@@ -257,7 +257,7 @@ const PARTS: Readonly<Record<string, readonly Row[]>> = {
     },
     {
       codes: ['PROOF_NEEDED'],
-      text: 'The audit logs show applications that got SVIDs, tokens, earlier keys or keys by direct calls, for which the new replicas demand [a proof](CHANGELOG.md#keys-need-a-proof). The command goes on.',
+      text: 'The audit logs show applications that got SVIDs, tokens, earlier keys or keys by direct calls, for which the new replicas demand [a proof](docs/guides/kms-client.md#the-proof). The command goes on.',
     },
     {
       codes: ['NEW_ROOT_LOST', 'TOKEN_KEYS_NOT_PUBLISHED', 'STEP_FAILED'],

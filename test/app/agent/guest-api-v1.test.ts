@@ -247,7 +247,7 @@ describe('generated clients', () => {
     const inside = { baseUrl: 'http://localhost', nodeOptions };
     const address = listeners.external?.address;
     const outside = { baseUrl: `http://127.0.0.1:${address?.kind === 'tcp' ? address.port : 0}` };
-    const { domain, algorithm, key } = keyVectors('15.3').find((vector) => vector.domain !== '') ?? {};
+    const { domain = '', algorithm = '', key } = keyVectors('15.3').find((vector) => vector.domain !== '') ?? {};
     for (const transport of [createConnectTransport({ ...inside, httpVersion: '1.1' }), createGrpcTransport(inside)])
       expect(hex((await createClient(DstackGuest, transport).getKey({ domain, algorithm })).key)).toBe(key);
     for (const transport of [createConnectTransport({ ...outside, httpVersion: '1.1' }), createGrpcTransport(outside)])

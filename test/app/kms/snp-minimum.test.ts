@@ -19,6 +19,7 @@ import { everyPlatform } from '../../support/any-platform.js';
 import { attestedClient, clock, configOf, createWorkspace, IMAGE, SEED } from '../../support/development-kms.js';
 import { app, outcomeOf, rulesOf, snp, verified, selfOn } from '../../support/kms/callers.js';
 import { portOf } from '../../support/recorded-kms.js';
+import { DEFAULT_PROOF_RULES } from '../../support/kms/gates.js';
 import { unguarded } from '../../support/kms/unguarded.js';
 import { createRootedKms } from '../../support/kms/first-root.js';
 
@@ -177,7 +178,7 @@ it('the policy can only raise the minimum, and the revocation list is needed', a
     const { rules, close } = await createKmsServices(config, { clock });
     const given = { ...machine, platform: { ...machine.platform, revocationChecked } };
     const request = { verified: given, vmConfig: '', view: 'runtime', operation: 'app_get_key' } as const;
-    return admit(request, { ...rules, authorizer: unguarded(rules.authorizer) })
+    return admit(request, { ...rules, ...DEFAULT_PROOF_RULES, authorizer: unguarded(rules.authorizer) })
       .then(() => 'admitted', String)
       .finally(() => close());
   };

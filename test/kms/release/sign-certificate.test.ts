@@ -29,7 +29,7 @@ import { defaultValidity } from '../../../src/lib/x509/validity.js';
 import { IMAGE } from '../../support/development-kms.js';
 import { GCP_CONFIG, machineNamed } from '../../support/any-platform.js';
 import { app, gcp, tdx, verified, verifierOf } from '../../support/kms/callers.js';
-import { DEFAULT_GATES } from '../../support/kms/gates.js';
+import { DEFAULT_GATES, DEFAULT_PROOF_RULES } from '../../support/kms/gates.js';
 import { readAppInfo } from '../../support/x509/app-extensions.js';
 import { unguarded } from '../../support/kms/unguarded.js';
 import { createDevPolicy } from '../../../src/kms/policy/kms-policy.js';
@@ -68,6 +68,7 @@ const dependencies: Parameters<typeof signCertificate>[1] = {
     appraisal: STRICT_POLICY,
     images: null,
     ...DEFAULT_GATES,
+    ...DEFAULT_PROOF_RULES,
   },
   keyring: new Keyring([keys], 0),
   clock,

@@ -38,7 +38,7 @@ import {
   type TestApp,
   testApp,
 } from '../development-kms.js';
-import { DEFAULT_GATES } from './gates.js';
+import { DEFAULT_GATES, DEFAULT_PROOF_RULES } from './gates.js';
 import { unguarded } from './unguarded.js';
 
 const hex = (bytes: Uint8Array): string => Buffer.from(bytes).toString('hex');
@@ -134,8 +134,7 @@ export function rulesOf(operator: Operator): { readonly rules: ReleaseRules; rea
     images: operator.imagesUnverified === true ? null : images,
     ...DEFAULT_GATES,
     gcpProjects: [DEVELOPMENT_GCP_PROJECT],
-    clock,
-    insecureKeysWithoutProof: false,
+    ...DEFAULT_PROOF_RULES,
     sevSnpKeyRelease: operator.sevSnpKeyRelease === true,
   };
   return { rules, asked };

@@ -6,3 +6,6 @@ export const DEFAULT_GATES = {
   gcpProjects: [],
   requireSnpRevocationList: false,
 } as const;
+
+/** The rules for proofs of such a configuration. */
+export const DEFAULT_PROOF_RULES = { insecureKeysWithoutProof: false, clock: (): number => Date.now() / 1000 };

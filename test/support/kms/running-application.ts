@@ -11,6 +11,7 @@ import { proveWith } from '../../../src/client/prove.js';
 import { makeClientCertificate } from '../../../src/client/temp-ca-certificate.js';
 import { PROOF_KEY_NAME, type ProofKey } from '../../../src/lib/crypto/key-proof.js';
 import { hex } from '../../../src/lib/encoding/hex.js';
+import { SILENT } from '../../../src/lib/log/log.js';
 import type { MachineName } from '../../../src/simulator/machines.js';
 import type { AgentDirectory } from '../agent-directory.js';
 import { everyPlatform, machineNamed } from '../any-platform.js';
@@ -85,12 +86,11 @@ export class RunningApplication {
     const platform = { evidence, gpus: noGpus('none'), simulatorForm: false, banner: [], collateral: null };
     const config = this.files.config({ default: { core: { provisioning } }, external: { enabled: false } });
     const tell = (fields: object): void => void ('error' in fields && onFailure?.(String(fields.error)));
-    const quiet = (): void => undefined;
     this.#agent = createGuestAgentApp(config, {
       platform: { ...platform, measuresProvisioning: false },
       verifier,
       clock,
-      log: { trace: quiet, debug: quiet, info: quiet, warn: tell, error: tell, fatal: tell },
+      log: { ...SILENT, warn: tell, error: tell },
       engineSocket: this.path('docker.sock'),
       runtimeEventLog: this.path('events.log'),
       proofKeyFile: this.#proofKeyFile,

@@ -34,7 +34,7 @@ export function verifyWithoutThreads(): void {
 export interface Entry {
   readonly composeHashes: readonly string[];
   readonly currentAppEpoch: number;
-  readonly insecureKeysWithoutProof: boolean;
+  readonly insecureKeysWithoutProof?: boolean;
   readonly rootEpoch?: number | undefined;
   readonly leak?: { readonly appEpoch: number; readonly composeHashes: readonly string[] };
 }

@@ -19,7 +19,7 @@ import { createDevelopmentNitro, developmentPcrs } from '../../../src/simulator/
 import { developmentRoots } from '../../../src/simulator/roots.js';
 import { signCsr } from '../../../src/lib/x509/csr.js';
 import { parsePemChain } from '../../../src/lib/x509/pem.js';
-import { DEFAULT_GATES } from '../kms/gates.js';
+import { DEFAULT_GATES, DEFAULT_PROOF_RULES } from '../kms/gates.js';
 import { unguarded } from '../kms/unguarded.js';
 
 /** When the KMS got its keys, Unix seconds. */
@@ -68,7 +68,13 @@ async function signCert(): Promise<readonly string[]> {
     {
       self: NO_SELF_AUTHORIZATION,
       verifier,
-      rules: { authorizer: unguarded(createDevPolicy('')), appraisal: STRICT_POLICY, images: null, ...DEFAULT_GATES },
+      rules: {
+        authorizer: unguarded(createDevPolicy('')),
+        appraisal: STRICT_POLICY,
+        images: null,
+        ...DEFAULT_GATES,
+        ...DEFAULT_PROOF_RULES,
+      },
       keyring,
       clock,
       reserved: new ReservedNames(['kms.example', '10.0.0.5']),

@@ -45,7 +45,8 @@ const trusting = (roots: object): object => ({ insecure_allow_external_trust_anc
 async function admitted({ verifier, rules }: KmsServices, evidence: Attestation, vmConfig = ''): Promise<Admission> {
   return admit(
     { verified: await verifier.verify(evidence), vmConfig, view: 'boot-time', operation: 'app_get_key' },
-    { ...rules, authorizer: unguarded(createDevPolicy('any')) },
+    // The captures are of running machines, whose keys we lack.
+    { ...rules, authorizer: unguarded(createDevPolicy('any')), insecureKeysWithoutProof: true, clock: () => 0 },
   );
 }
 
