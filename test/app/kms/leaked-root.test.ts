@@ -9,6 +9,12 @@ import { createKmsApp } from '../../../src/app/kms/kms.js';
 import { STRICT_POLICY } from '../../../src/attestation/appraisal/policy.js';
 import { createKmsKeySource } from '../../../src/kms/roots/kms-key-source.js';
 import { evidenceInCertificate } from '../../../src/attestation/ra-tls/sent-evidence.js';
+import { makeProof } from '../../../src/lib/crypto/key-proof.js';
+import { certificateReportData } from '../../../src/lib/crypto/report-data.js';
+import { issuerOf } from '../../../src/lib/x509/certificate-authority.js';
+import { issueRaClient, RA_CLIENT_NAME } from '../../../src/lib/x509/profiles.js';
+import { defaultValidity, LAST_SECOND } from '../../../src/lib/x509/validity.js';
+import { proofKeyIn } from '../../support/kms/proofs.js';
 import { p256KeyFromPem } from '../../../src/lib/crypto/p256-pem.js';
 import { sessionReportData } from '../../../src/lib/crypto/session-report-data.js';
 import { hex } from '../../../src/lib/encoding/hex.js';
@@ -108,7 +114,14 @@ it("the copied TLS key gets no later key or certificate of the KMS's own applica
   const usage = { serverAuth: true, clientAuth: true, withAttestation: false, withAppInfo: false };
   const { attestation } = evidence as { attestation: Uint8Array };
   const csr = signCsr(p256KeyFromPem(copy.key), { ...config, ...usage }, attestation);
-  const session = await connect(kms.port, copy);
+  // With the root, the thief has the proof key too, and makes a certificate for the copied key.
+  const key = p256KeyFromPem(copy.key);
+  const proof = makeProof(proofKeyIn(kms.workspace, KMS_APP), certificateReportData(key.spki), LAST_SECOND);
+  const proved = issueRaClient(
+    { spki: key.spki, attestation, validity: defaultValidity(NOW), proof },
+    issuerOf(RA_CLIENT_NAME, key),
+  );
+  const session = await connect(kms.port, { key: copy.key, cert: certificatePem(proved) });
   const calls = [
     ['GetAppKey', { api_version: 1 }],
     ['GetKey', { name: 'a' }],
