@@ -3,12 +3,11 @@ import { readFileSync, writeFileSync } from 'node:fs';
 import { resolve } from 'node:path';
 import { readJson, type Releases } from './checkout.ts';
 import { nameDevices } from './fleet.ts';
-import { getKey, withDev, withKms } from './services.ts';
+import { getKey, renewForBoot, withKms } from './services.ts';
 
 /** Today's `dstack fleet` adopts a running KMS of the release, with its rotated root, and replaces it by two machines. */
 export async function tryAdoption({ release, today }: Releases): Promise<void> {
-  // It renews the folder's paths and collateral.
-  await withDev(release, { folder: 'fleet', options: '' }, async () => undefined);
+  await renewForBoot(release, { folder: 'fleet', options: '' });
   nameDevices();
   const address = async (): Promise<string> => `127.0.0.1:${await today.call('freePort', 0)}`;
   const service = await address();

@@ -85,7 +85,9 @@ export async function readFleet(checkout: Checkout, observer: Observer): Promise
 /** The changelog's step for an entry that was written by hand with neither `devices` nor `allowAnyDevice`. */
 export function nameDevices(): void {
   const policy = readJson('fleet/policy.json');
-  policy.apps['ab'.repeat(20)].allowAnyDevice = true;
+  const entry = policy.apps['ab'.repeat(20)];
+  if (entry === undefined) return;
+  entry.allowAnyDevice = true;
   writeFileSync('fleet/policy.json', JSON.stringify(policy, null, 2));
 }
 

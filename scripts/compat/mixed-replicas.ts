@@ -3,12 +3,11 @@ import { cpSync } from 'node:fs';
 import type { TestContext } from 'node:test';
 import { PolicyService } from '../../test/support/policy-service.ts';
 import { readJson, type Releases } from './checkout.ts';
-import { DEV, getKey, withDev, withKms } from './services.ts';
+import { DEV, getKey, renewForBoot, withKms } from './services.ts';
 
 /** One replica of each release under one policy service. Whichever names the other, both refuse an epoch that one has left. */
 export async function tryMixedReplicas(t: TestContext, { release, today }: Releases): Promise<void> {
-  // It renews the folder's paths and collateral.
-  await withDev(release, DEV, async () => undefined);
+  await renewForBoot(release, DEV);
   const { rootEpochHash } = readJson('about.json');
   const service = Object.assign(new PolicyService(), { rootEpoch: 1, rootEpochHash });
   const core = { auth_api: { type: 'webhook', webhook: { url: await service.start() } } };

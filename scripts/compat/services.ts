@@ -1,5 +1,5 @@
 // Services on the stored files. Paths are relative to the working directory, which holds them.
-import { writeFileSync } from 'node:fs';
+import { readFileSync, writeFileSync } from 'node:fs';
 import { resolve } from 'node:path';
 import { PolicyService } from '../../test/support/policy-service.ts';
 import { type Checkout, curl, readJson, type Untyped } from './checkout.ts';
@@ -24,6 +24,22 @@ export function withDev<T>(
     (output) => /^ready$/m.test(output),
     () => work(readJson(`${folder}/system.json`)),
   );
+}
+
+/**
+ * Has a release renew the paths and the collateral of a development folder. Its client `app` then becomes one that has not
+ * finished its boot, like upstream's boot flow, and so needs no proof.
+ */
+export async function renewForBoot(release: Checkout, system: typeof DEV): Promise<void> {
+  const { folder } = system;
+  const textOf = (name: string): string => readFileSync(`${folder}/${name}`, 'utf8');
+  const app = await withDev(release, system, async ({ appId, composeHash }) => ({ appId, composeHash }));
+  const vmConfig = readJson(`${folder}/agent/sys-config.json`).vm_config;
+  const { machineOf, attestedPair } = await release.import('dist/src/cli/dev/clients.js');
+  const machine = machineOf({ platform: 'tdx', seed: Buffer.from(textOf('seed'), 'hex'), vmConfig }, app);
+  const pair = await attestedPair(machine, { cert: textOf('kms-keys/tmp-ca.crt'), key: textOf('kms-keys/tmp-ca.key') });
+  writeFileSync(`${folder}/clients/app.pem`, pair.cert);
+  writeFileSync(`${folder}/clients/app.key`, pair.key);
 }
 
 interface KmsChoice {
