@@ -62,7 +62,11 @@ describe('production', () => {
     it('is told by `kms check` that its user could not store the root keys', async () => {
       production.write(
         'check.toml',
-        'core = { cert_dir = "/var/lib/kms/keys", attestation.urls.pccs = "http://127.0.0.1:1" }',
+        `[core]
+        cert_dir = "/var/lib/kms/keys"
+        attestation.urls.pccs = "http://127.0.0.1:1"
+        admin.auth_token_hash = "${'ad'.repeat(32)}"
+        auth_api.file.path = "policy.json"`,
       );
       const { status, stdout } = await production.laptop.attempt('dstack kms check --config check.toml');
       expect(status).toBe(1);

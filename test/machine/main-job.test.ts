@@ -111,7 +111,7 @@ describe('the main job', () => {
     const { hash } = OS_IMAGES['dstack-cloud-0.6.0'];
     const verifies = `curl -sSk '${KMS_URL}/prpc/GetMeta?json' -d '{}' | jq .os_image_verification`;
     expect(await owner.run(verifies)).toBe('true');
-    await owner.run('dstack policy allow --app-id "$APP_ID" --platform gcp-tdx --policy ~/policy.json');
+    await owner.run('dstack policy allow --app-id "$APP_ID" --platform tdx --platform gcp-tdx --policy ~/policy.json');
     await owner.run(
       `dstack policy allow --os-image ${hash} --policy ~/policy.json && dstack env seal --legacy example.env`,
     );
@@ -204,7 +204,7 @@ describe('the main job', () => {
       expect(JSON.parse(await sign('correct horse'))).toEqual({ mac: macWith(await keyOf(vmm.guest('signer'))) });
     });
 
-    it('the gateway moves last, with the secret that it had, and the usual address serves the new root', async () => {
+    it('the gateway moves last, once its secret is sealed again, and the usual address serves the new root', async () => {
       await operator.run(
         '(cd ~/gateway && dstack init --force --root-ca ~/kms-ca-1.pem && dstack policy allow app-compose.json --policy ~/policy.json)',
       );
@@ -212,8 +212,11 @@ describe('the main job', () => {
       await showsNewRoot(KMS_URL);
       const { deployment } = vmm.guest('gateway');
       deployment.composeFile = production.read('gateway/app-compose.json');
+      // The boot flow asks for the key of the earlier secret after `system-ready`, and has no proof.
+      expect(await vmm.failedStart('gateway')).toContain('needs a proof');
+      await operator.run(`(cd ~/gateway && dstack env seal --kms-url ${KMS_URL})`);
+      deployment.sealed = { '.sealed-env': Buffer.from(production.read('gateway/.sealed-env')) };
       await production.restartGateway();
-      expect(JSON.parse(String(deployment.sealed['.sealed-env']))).toMatchObject({ root_epoch: 1 });
       await vmm.guest('signer').register('cached');
       await vmm.restart('signer');
       await expectNotesThroughGateway('signer');

@@ -94,7 +94,8 @@ describe('the container of the Verifier', () => {
 
     const send = `${CHECKOUT}/deploy/policy/send-policy ~/master.json policy/policy.json 2>&1`;
     await operator.run(`cp policy/policy.json ~/master.json && ${send}`);
-    expect(await operator.run(`echo '{"later":1}' > ~/master.json && ! ${send}`)).toContain('refused by the image');
+    await operator.run(`jq '.revision += 1 | .later = 1' policy/policy.json > ~/master.json`);
+    expect(await operator.run(`! ${send}`)).toContain('refused by the image');
     expect(await operator.run(`echo '{}' > ~/master.json && ${send}`)).toContain('checked by the image');
     expect(await operator.run(ask)).toContain('app not registered');
     await operator.run('docker compose stop');
