@@ -143,7 +143,8 @@ describe('operating a KMS in the cloud', () => {
     await operator.follow(OPERATIONS, 'A workload on listed hosts', 'A provider has changed its CA');
     expect(await cloud.keyOf('web')).toEqual(keys.web);
     expect(await cloud.google.moveToAnotherHost('web')).toContain('Device not allowed');
-    const device = /--device (\w{64})/.exec(await run('admin kms-4 dstack kms refused'))?.[1];
+    const refused = (await run('admin kms-4 dstack kms refused')).split('\n\n');
+    const device = /^ *device +(\w{64})$/m.exec(refused.find((one) => one.includes('Device not allowed')) ?? '')?.[1];
     await operator.rounds.take(
       `dstack chain register -c kms.toml --app-id $(cat web.id) --device ${device} --safe changes/moved.json`,
     );
