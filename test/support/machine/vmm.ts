@@ -96,7 +96,8 @@ export class Vmm {
   /** `ShutdownVm` and `StartVm` for each, side by side. Rejects if a boot fails. */
   async restart(...names: readonly string[]): Promise<void> {
     const vms = names.map((name) => this.#named(name));
-    for (const vm of vms) await this.#shutDown(vm);
+    // A machine whose boot has failed has no agent, so it takes `StopVm`.
+    for (const vm of vms) await (vm.progress === 'done' ? this.#shutDown(vm) : this.#powerOff(vm));
     await this.settle();
     for (const vm of vms) this.#start(vm);
     await this.settle();
