@@ -208,6 +208,10 @@ async function prepare(run: DevelopmentRun): Promise<Workspace> {
     openFolder(directory);
     rmSync(directory, { recursive: true });
   }
+  if (replicas === undefined && !hasRootKeys(directory) && existsSync(join(directory, 'system.json')))
+    throw new Error(
+      `${typed(join(directory, KEYS))} has lost its root keys, and a new root would change every key: put them back, or give --dir another folder`,
+    );
   if (onboard && hasRootKeys(directory))
     throw new Error(
       `the KMS in ${typed(directory)} has its root keys, and keeps them: leave out --onboard to use them, or --dir to make others`,

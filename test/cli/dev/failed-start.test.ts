@@ -52,6 +52,14 @@ it.each<[Partial<DevelopmentRun>, string]>([
   );
 });
 
+it('a system that has lost its root keys makes no others', async () => {
+  const { workspace } = await prepared();
+  writeFileSync(workspace.paths.system, '{}');
+  const run = { directory: workspace.directory, platform: 'tdx', kmsPort: 0, agentPort: 0 } as const;
+  const progress = { say: expect.unreachable, started: expect.unreachable };
+  await expect(runSystem({ ...run, ...progress }, Promise.resolve())).rejects.toThrow('has lost its root keys');
+});
+
 it('an enclave has no measurement document', async () => {
   const { folder } = await project();
   const machine = { platform: 'nitro', gpus: 0, imageDocument: 3 } as const;
