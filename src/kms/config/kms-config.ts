@@ -216,7 +216,7 @@ export const DEFAULT_FILES = ['/etc/kms/kms.toml', '/etc/kms/kms.json', './kms.t
 export const SMALLEST_KMS_CONFIG = `[core]
 cert_dir = "/var/lib/kms/keys"
 admin.auth_token_hash = "<SHA-256 of the admin token>"
-auth_api.webhook = { url = "https://policy.example:8443", ca = "<its CA in PEM>" }
+auth_api.webhook = { url = "https://policy.example:8443", ca = """<its CA in PEM>""" }
 `;
 
 /**

@@ -46,7 +46,7 @@ async function startKms(policyUrl: string, token: string) {
   const text = String(block?.text)
     .replace('/var/lib/kms/keys', keys)
     .replace('<SHA-256 of the admin token>', hash('sha256', token))
-    .replace('<its CA in PEM>', certificatePem(CA.der).replaceAll('\n', '\\n'));
+    .replace('<its CA in PEM>', certificatePem(CA.der));
   const config = parseKmsConfig(parse(text), 'kms.toml');
   const { rpc, onboard, admin, authApi } = config;
   if (admin.tcp === null || authApi.type !== 'webhook') throw new Error('no admin port, or another policy');
