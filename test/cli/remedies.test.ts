@@ -8,8 +8,10 @@ import { join } from 'node:path';
 import { afterEach, expect, it, onTestFinished } from 'vitest';
 import { parseAst } from 'vitest/node';
 import { createKmsApp } from '../../src/app/kms/kms.js';
+import { bootInfo } from '../../src/attestation/evidence/boot-info.js';
 import { checkConfig } from '../../src/cli/config/check.js';
 import { checkKms } from '../../src/cli/kms/check/command.js';
+import { messageChain } from '../../src/lib/errors/base.js';
 import { createDevelopmentCollateral } from '../../src/simulator/tdx/tdx-collateral.js';
 import { createDevelopmentTdxPki } from '../../src/simulator/tdx/tdx-pki.js';
 import { everyPlatform, machineNamed } from '../support/any-platform.js';
@@ -17,13 +19,16 @@ import { pccsOf } from '../support/attestation/tdx-hosts.js';
 import { DSTACK } from '../support/bin/command.js';
 import { CLOSED, doctor, site, vendors } from '../support/cli/doctor.js';
 import { configOf, createWorkspace, NOW, SEED, testApp, type Workspace } from '../support/development-kms.js';
+import { keyFor } from '../support/endings/vendors.js';
 import { temporaryFolder } from '../support/images/small-image.js';
+import { verified } from '../support/kms/callers.js';
 import { Replica } from '../support/kms/replica.js';
 import { stopAll } from '../support/kms/replicas.js';
 import { root } from '../support/packed-package.js';
 import { portOf } from '../support/recorded-kms.js';
 import { requireProgram } from '../support/require-program.js';
 import { runShown } from '../support/shown-command.js';
+import { COLLATERAL_WITHOUT_AMD_LISTS } from '../support/verifier/verdicts.js';
 import { sparePort } from '../../src/cli/dev/free-port.js';
 
 afterEach(stopAll);
@@ -153,8 +158,32 @@ follows(['dstack kms refused'], 'the policy does not know the application', asyn
   expect(await succeeds(command.replace(/<.*>/, `"${configFile(kms.workspace)}"`))).toContain('composeHashes');
 });
 
+follows(['dstack policy allow'], 'an entry omits the platform on which it was served', async (advised) => {
+  const machine = machineNamed('nitro-tpm', APP);
+  const { appId, composeHash, osImageHash } = bootInfo(await verified(machine), { view: 'runtime' });
+  const policyWith = (more: object): string => {
+    const entry = { composeHashes: [composeHash], allowAnyDevice: true, ...more };
+    return JSON.stringify({ osImages: [osImageHash], apps: { [appId]: entry } });
+  };
+  const kms = new Replica();
+  kms.core = everyPlatform(kms.workspace);
+  kms.policy = '{}';
+  await kms.start();
+  kms.policy = policyWith({ platforms: ['nitro-tpm'] });
+  await kms.start();
+  const key = await keyFor(kms, machine);
+
+  kms.policy = policyWith({});
+  await kms.start();
+  await expect(keyFor(kms, machine)).rejects.toThrow('is not allowed by this policy entry');
+  await succeeds(advised(await checked(kms.workspace, kms.core), 'dstack policy allow'));
+  await kms.start();
+  expect(await keyFor(kms, machine)).toBe(key);
+});
+
 follows(['dstack kms check'], "a KMS lacks AMD's revocation list", async (advised) => {
   const workspace = createWorkspace();
+  writeFileSync(join(workspace.directory, 'collateral.json'), COLLATERAL_WITHOUT_AMD_LISTS);
   const strict = { ...everyPlatform(workspace), auth_api: { type: 'dev' } };
   const kms = createKmsApp(configOf(workspace, strict));
   onTestFinished(() => kms.stop(0));
@@ -287,7 +316,7 @@ follows(['openssl rand'], 'the admin token is short', async (advised) => {
   const workspace = createWorkspace();
   const withToken = (token: string): Promise<string> =>
     checked(workspace, { admin: { enabled: true, address: '127.0.0.1', port: 1, auth_token: token } });
-  const token = await succeeds(advised(await withToken('a-short-token'), 'openssl rand'));
+  const token = await succeeds(advised(await withToken('a-short-token').catch(messageChain), 'openssl rand'));
   expect(await withToken(token)).not.toContain('can be guessed');
 });
 

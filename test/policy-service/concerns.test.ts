@@ -113,7 +113,9 @@ it.each([
     writeFileSync(tls.cert, ending);
     service.reload();
     await shows('warning', new RegExp(`^[^;]* ends at ${iso(end)}$`), 'warning');
-    await set(['apps', 'ab'.repeat(20)], { composeHashes: ['ab'.repeat(32)] });
+    const { apps, ...others } = JSON.parse(sound);
+    const mistaken = { ['ab'.repeat(20)]: { composeHashes: ['ab'.repeat(32)] } };
+    kms.policy = JSON.stringify({ ...others, apps: { ...apps, ...mistaken } });
     await shows('warning', /has a mistake.*renew the certificate/, 'failed');
     kms.policy = '{';
     await shows('warning', /cannot use its file.*renew the certificate/, 'failed');

@@ -13,7 +13,7 @@ import { snpGuest, tdxLiteGuest } from '../support/images/small-image-guests.js'
 import { archiveOf, hashOf, serveArchive, SMALL_IMAGE } from '../support/images/small-image.js';
 import { attestationOf, CHALLENGE, machineOn } from '../support/verifier/machines.js';
 import { startTestVerifier } from '../support/verifier/running-verifier.js';
-import { verdictOn } from '../support/verifier/verdicts.js';
+import { verdictOn, WITHOUT_AMD_LISTS } from '../support/verifier/verdicts.js';
 import { ordinaryTags } from '../support/challenge-tags.js';
 
 const DEVELOPMENT = imageWith({ is_dev: true });
@@ -195,7 +195,7 @@ it.each([
 });
 
 it("demands AMD's revocation list for real hardware", async () => {
-  const real = { ...(await verdictOn(machineOn('sev-snp').machine)), simulated: false };
+  const real = { ...(await verdictOn(machineOn('sev-snp').machine, { sources: WITHOUT_AMD_LISTS })), simulated: false };
   const judged = (changed: object) =>
     demandingRevocationList({ verdict: { ...real, ...changed }, confirmed: null }).verdict;
   expect(judged({})).toMatchObject({ accepted: false, refusal: { code: 'COLLATERAL_UNAVAILABLE' } });

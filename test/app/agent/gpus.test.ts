@@ -27,7 +27,7 @@ it.each(['tdx', 'gcp-tdx', 'sev-snp'] as const)(
     const expected = { compose: machine.composeFile, osImage: machine.osImage, gpus: '2' };
     for (const place of [machine.url, machine.agent.directory.dstackSock]) {
       const { status, lines } = await verify(machine, place, expected);
-      const unchecked = platform === 'sev-snp' ? ', revocation not checked, firmware not checked' : '';
+      const unchecked = platform === 'sev-snp' ? ', firmware not checked' : '';
       const basis = platform === 'gcp-tdx' ? ", only Google's vTPM vouches for the image" : '';
       expect([status, lines[0]]).toEqual([
         0,

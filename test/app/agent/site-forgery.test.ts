@@ -69,7 +69,7 @@ describe.each(['tdx', 'nitro-enclave'])('on %s', { timeout: 120_000 }, (machine)
   it.each([
     ['the group challenge', ['challenge']],
     ['the group evidence', ['insecure-evidence']],
-    ['every method but GetKey', GUEST_METHODS.filter((name) => name !== 'GetKey')],
+    ['every method but GetKey', ['insecure-evidence', ...GUEST_METHODS.filter((name) => name !== 'GetKey')]],
   ])('a socket with %s gets no statement attested', async (_, methods) => {
     expect(await forgeries(methods, machine)).toEqual([]);
   });

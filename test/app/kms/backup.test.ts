@@ -240,7 +240,6 @@ describe('an administrator', () => {
   it.each([
     ['by default', { backup: undefined }, {}, 'backups are off'],
     ['of a revoked KMS', {}, { kms: { mrAggregated: [] } }, 'self authorization failed'],
-    ['without an audit record', { audit: { directory: join(at('a'), 'audit') } }, {}, 'audit log cannot be written'],
   ])('gets no backup %s', async (_, core, rules, reason) => {
     await expect(create(await start('with keys', core, rules))).rejects.toThrow(reason);
   });

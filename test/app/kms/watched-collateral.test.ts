@@ -30,6 +30,7 @@ async function online() {
   };
   writeFileSync(kms.path('google.pem'), certificatePem(pki().root));
   const { root_ca: roots } = kms.workspace.core['attestation'] as { root_ca: object };
+  kms.core['sev_snp_key_release'] = false;
   kms.core['attestation'] = {
     insecure_allow_external_trust_anchors: true,
     root_ca: { ...roots, gcp_tpm: kms.path('google.pem') },

@@ -57,7 +57,7 @@ describe('POST /verify', () => {
         acpi_tables_verified: platform === 'tdx',
         os_image_is_dev: null,
         tee_variant: variant,
-        ...(platform === 'sev-snp' ? { revocation_checked: false } : {}),
+        ...(platform === 'sev-snp' ? { revocation_checked: true } : {}),
         tcb_status: status,
         app_info: { compose_hash: composeHash, os_image_hash: osImageHash },
         boot_info: { teeVariant: variant, composeHash, osImageHash, tcbStatus: status ?? '' },

@@ -12,7 +12,7 @@ import { defaultValidity } from '../../../src/lib/x509/validity.js';
 import { NOW } from '../../support/development-kms.js';
 import { APP, attestationOf, CHALLENGE, machineOn } from '../../support/verifier/machines.js';
 import { raCertificate } from '../../support/verifier/ra-certificate.js';
-import { rowOf, TRUST, verdictOn } from '../../support/verifier/verdicts.js';
+import { rowOf, TRUST, verdictOn, WITHOUT_AMD_LISTS } from '../../support/verifier/verdicts.js';
 
 const DATA = new Uint8Array(64).fill(7, 0, 8);
 const { machine: TDX } = machineOn('tdx');
@@ -126,6 +126,7 @@ it('prefers a failed check to an unmet demand, and both to missing collateral', 
       await verdictOn(FORMS['sev-snp'].whole, {
         strict: true,
         accept,
+        sources: WITHOUT_AMD_LISTS,
         expected: { osImageHash, composeHash, reportData: DATA, ...change },
       })
     ).refusal?.code;

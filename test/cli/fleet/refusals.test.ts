@@ -26,12 +26,12 @@ import { trustRoot } from '../../../src/cli/fleet/state/trusted-roots.js';
 import { deviceAndImageOf } from '../../../src/cli/fleet/state/verify-root.js';
 import { readBackup, writeBackup } from '../../../src/kms/backup/backup-file.js';
 import { sealBackup } from '../../../src/kms/backup/seal.js';
-import { parseKmsConfig } from '../../../src/kms/config/kms-config.js';
 import { MAY_STRAND } from '../../../src/kms/reports/key-history.js';
 import { machineNamed } from '../../support/any-platform.js';
 import { testApp } from '../../support/development-kms.js';
 import { writeFleet } from '../../support/fleet/production-file.js';
 import { startFakeServer } from '../../support/http-fake.js';
+import { completedConfig } from '../../support/kms/completed-config.js';
 import { root } from '../../support/kms/audit-log.js';
 import { rootOf, servedOf } from '../../support/kms/held-roots.js';
 import { ROOT_PEM, TEMP_PEM } from '../../support/test-kms.js';
@@ -251,7 +251,7 @@ describe('rotate', () => {
   it('lists nothing for a chain that does not answer, or from a log or evidence that does not verify', async () => {
     const { fleet, port, admin, run } = await soundFleet();
     const chain = { rpc_urls: [port.url], kms_contract: `0x${APP}`, chain_id: 31_337 };
-    const { authApi } = parseKmsConfig({ core: { auth_api: { type: 'chain', chain } } }, '');
+    const { authApi } = completedConfig({ core: { auth_api: { type: 'chain', chain } } });
     const onChain = run({ config: { ...fleet.config, authApi } });
     await refuses(listsOf(onChain, 1), '400', 'UNAVAILABLE');
     admin['ReadAuditLog'] = { ...NO_LOG, problems: ['a file is gone'] };

@@ -13,7 +13,7 @@ const UNCHECKED = {
   'gcp-tdx': '',
   nitro: ', firmware not checked',
   'nitro-tpm': ', firmware not checked, debug mode not checked',
-  'sev-snp': ', revocation not checked, firmware not checked',
+  'sev-snp': ', firmware not checked',
 };
 
 const BASIS: Record<string, string> = {
@@ -74,7 +74,7 @@ describe.each(PLATFORMS)('evidence of %s', (platform) => {
       platform === 'nitro'
         ? [expect.stringContaining('firmware')]
         : platform === 'sev-snp'
-          ? [expect.stringContaining('no current revocation list'), expect.stringContaining('no minimum TCB')]
+          ? [expect.stringContaining('no minimum TCB')]
           : platform === 'nitro-tpm'
             ? [expect.stringContaining('firmware'), expect.stringContaining('debug mode')]
             : [],

@@ -20,6 +20,7 @@ import type { RootKeys } from '../../../src/kms/keys/root-keys.js';
 import { NO_SELF_AUTHORIZATION } from '../../../src/kms/self/self-authorization.js';
 import { signCertificate, type SignCertificateRequest } from '../../../src/kms/release/sign-certificate.js';
 import { createDevelopmentNitro, developmentPcrs } from '../../../src/simulator/nitro/nitro-platform.js';
+import { DEVELOPMENT_GCP_PROJECT } from '../../../src/simulator/tpm/tpm-pki.js';
 import { loadCertificateAuthority } from '../../../src/lib/x509/certificate-authority.js';
 import { parseCertificate } from '../../../src/lib/x509/certificate.js';
 import { type CsrConfig, signCsr } from '../../../src/lib/x509/csr.js';
@@ -179,11 +180,12 @@ describe('the app info of a signed certificate', () => {
     'has the mr_system of the admitted image on GCP, where the evidence names another %s',
     async (_, embedded, vmConfig) => {
       const machine = machineNamed('gcp-tdx', app, embedded);
+      const rules = { ...dependencies.rules, gcpProjects: [DEVELOPMENT_GCP_PROJECT] };
       const evidence = encodeAttestation(await machine.attest(certificateReportData(appKey.spki)));
       const caller = { launchTicket: '', boundMachine: null, sender: 'peer', peer: 'tcp:192.0.2.1:1' };
       const [leaf = ''] = await signCertificate(
         { apiVersion: 2, ...signCsr(appKey, config, evidence), vmConfig, ...caller },
-        { ...dependencies, verifier: verifierOf(machine) },
+        { ...dependencies, rules, verifier: verifierOf(machine) },
       );
       const info = readAppInfo(parseCertificate(parsePemChain(leaf, 1)[0] ?? new Uint8Array()));
       const { mrSystem } = bootInfo(await verified(gcp()), { view: 'runtime' });

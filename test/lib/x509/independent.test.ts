@@ -3,7 +3,7 @@ import { createHash } from 'node:crypto';
 import { describe, expect, it } from 'vitest';
 import { p256ChildKey } from '../../../src/lib/crypto/p256.js';
 import { createDevelopmentNitroPki } from '../../../src/simulator/nitro/nitro-pki.js';
-import { createDevelopmentSnpPki } from '../../../src/simulator/snp/snp-pki.js';
+import { createDevelopmentSnpPki, DEVELOPMENT_KDS } from '../../../src/simulator/snp/snp-pki.js';
 import { createDevelopmentTdxPki } from '../../../src/simulator/tdx/tdx-pki.js';
 import { createDevelopmentTpmPki } from '../../../src/simulator/tpm/tpm-pki.js';
 import { parsePemChain } from '../../../src/lib/x509/pem.js';
@@ -156,7 +156,7 @@ describe('@peculiar/x509 writes byte for byte the certificates of the developmen
     ['Nitro Enclaves Root CA', 'Nitro Enclaves Root CA', 1, nitro.root, nitro.root],
     ['Nitro Enclave', 'Nitro Enclaves Root CA', 2, nitro.leaf, nitro.root],
     ['ARK-Genoa', 'ARK-Genoa', 1, snp.root, snp.root],
-    ['SEV-Genoa', 'ARK-Genoa', 1, snp.intermediate, snp.root],
+    ['SEV-Genoa', 'ARK-Genoa', 1, snp.intermediate, snp.root, [revocationList(`${DEVELOPMENT_KDS}/vcek/v1/Genoa/crl`)]],
     // Not the leaf: the library writes no serial number 0, which all leaves of AMD's have.
     ['vTPM Root CA', 'vTPM Root CA', 1, tpm.root, tpm.root, [revocationList('http://pki/crl/root.crl')]],
     ['vTPM EK/AK CA', 'vTPM Root CA', 2, tpmCa, tpm.root, ofRoot],

@@ -16,6 +16,12 @@ export const TRUST = {
   roots: Object.values(developmentRootFiles(SEED)).map((pem) => Buffer.from(pem)),
 };
 
+/** The same collateral without AMD's revocation lists. */
+export const COLLATERAL_WITHOUT_AMD_LISTS = recordingJson(
+  vendorAnswers(SEED, { now: NOW }).filter(({ url }) => !/\/vcek\/v1\/\w+\/crl$/.test(url)),
+);
+export const WITHOUT_AMD_LISTS = recordedSources(COLLATERAL_WITHOUT_AMD_LISTS);
+
 /** A machine answers `CHALLENGE`. */
 export async function verdictOn(
   source: EvidenceSource | Uint8Array,

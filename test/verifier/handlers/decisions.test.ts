@@ -22,10 +22,11 @@ import { VerdictMetrics } from '../../../src/verifier/verdict-metrics.js';
 import { clock, IMAGE, launchMeasurements, machineOf, SEED } from '../../support/development-kms.js';
 import { vector } from '../../support/vectors.js';
 import { APP, attestationOf, legacyMachine, machineOn } from '../../support/verifier/machines.js';
-import { TRUST } from '../../support/verifier/verdicts.js';
+import { TRUST, WITHOUT_AMD_LISTS } from '../../support/verifier/verdicts.js';
 
 const roots = developmentRoots(SEED);
-const verifier = createAttestationVerifier({ ...TRUST.sources, roots, clock });
+const verifierWith = (sources: typeof TRUST.sources) => createAttestationVerifier({ ...sources, roots, clock });
+const verifier = verifierWith(TRUST.sources);
 const FILES = {
   ...parseTdxImage(vector('images/image/measurement.tdx.cbor')),
   version: '0.5.9',
@@ -105,7 +106,7 @@ describe('POST /verify', () => {
   );
 
   it.each([
-    ['sev-snp', { tcb_status: null, revocation_checked: false }],
+    ['sev-snp', { tcb_status: null, revocation_checked: true }],
     ['nitro', { tcb_status: null }],
     ['nitro-tpm', { tcb_status: 'UpToDate' }],
   ] as const)('reports for %s: %j', async (platform, details) => {
@@ -201,7 +202,9 @@ describe('POST /verify', () => {
   });
 
   it("waits for AMD's revocation list only for real hardware that is otherwise accepted", async () => {
-    const judged = await judgeFor('sender', Buffer.from(SNP), {}, judgeWith());
+    const judge = { ...judgeWith(), sources: WITHOUT_AMD_LISTS, verifier: verifierWith(WITHOUT_AMD_LISTS) };
+    expect((await post({ attestation: SNP }, judge)).json).toMatchObject({ details: { revocation_checked: false } });
+    const judged = await judgeFor('sender', Buffer.from(SNP), {}, judge);
     const after = (change: object) =>
       demandingRevocationList({ ...judged, verdict: { ...judged.verdict, simulated: false, ...change } }).verdict;
     expect(after({})).toMatchObject({ accepted: false, refusal: { code: 'COLLATERAL_UNAVAILABLE' } });
