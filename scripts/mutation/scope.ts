@@ -88,6 +88,7 @@ export const KEY_AREAS: Readonly<Record<string, Area>> = {
       'src/kms/policy/file/{file-policy,file-epochs,*-denial-reasons,identity-names}.ts',
       'src/kms/policy/webhook/{webhook-policy,webhook-calls,webhook-exchange,webhook-generation,file-calls}.ts',
       'src/kms/policy/chain/{verdict,requests,quorum,round,voter}.ts',
+      'src/kms/policy/sign-of-root.ts',
       'src/cli/chain/newest-view.ts',
       'src/kms/config/{chain-rules,sev-snp-rules}.ts',
       'src/onboard/first-root.ts',
@@ -95,12 +96,11 @@ export const KEY_AREAS: Readonly<Record<string, Area>> = {
     ],
     tests: [
       'test/kms/policy/file/{file-decisions,gpu-denial-reasons,identity-names}.test.ts',
-      'test/kms/config/chain-rules.test.ts',
-      'test/kms/policy/chain/{chain,quorum-order,requests,stuck-provider,verdict}.test.ts',
+      'test/kms/config/{chain-rules,sev-snp-rules}.test.ts',
+      'test/kms/policy/chain/{chain,quorum-order,requests,round,verdict}.test.ts',
       'test/kms/policy/webhook/{default-platforms,service-changes,webhook-decisions}.test.ts',
-      'test/cli/policy-platforms.test.ts',
-      'test/app/kms/snp-minimum.test.ts',
-      'test/onboard/first-root.test.ts',
+      'test/kms/policy/sign-of-root.test.ts',
+      'test/cli/policy-enclave-images.test.ts',
     ],
   },
   'trust anchors': {
@@ -160,7 +160,9 @@ export const SCORED_AREAS: Readonly<Record<string, Area>> = {
     tests: ['test/{verifier,cli}/collateral/revocations.test.ts'],
   },
   'safe settings': {
-    sources: ['src/**/config/{weak-choices,unsafe-settings,debugging,sockets-config}.ts'],
+    sources: [
+      'src/**/config/{weak-choices,unsafe-settings,debugging,sockets-config,removed-settings,simulated-hardware}.ts',
+    ],
     tests: ['test/app/safe-settings.test.ts'],
   },
 };

@@ -270,3 +270,14 @@ describe('an unusable part', () => {
     );
   });
 });
+
+it('waives the proof only for an entry that says so', async () => {
+  const waiver = { insecureKeysWithoutProof: true };
+  expect(await policyOf(waiver).authorizeApp(MACHINE)).toMatchObject(waiver);
+  expect(await policyOf().authorizeApp(MACHINE)).not.toHaveProperty('insecureKeysWithoutProof');
+});
+
+it('vouches for no image on a platform that the default leaves out', () => {
+  expect(policyOf().advise('app', MACHINE).allowsImage).toBe(true);
+  expect(policyOf().advise('app', { ...MACHINE, ...ON_GCP }).allowsImage).toBe(false);
+});

@@ -39,3 +39,9 @@ it('under a service that does not tell, only the default platforms and KMSs are 
   expect(await policy.authorizeApp(NOBODY, 'app_get_key')).toEqual(answer.allowed);
   expect(await policy.authorizeKms(ON_SNP, 'kms_import_keys')).toEqual(answer.allowed);
 });
+
+it("an entry's waiver of the proof reaches the KMS", async () => {
+  const waiver = { insecureKeysWithoutProof: true };
+  const policy = policyAt((await serving(withApp(waiver))).url);
+  expect(await policy.authorizeApp(NOBODY, 'app_get_key')).toMatchObject(waiver);
+});
