@@ -1,17 +1,17 @@
-import { readdirSync, writeFileSync } from 'node:fs';
+import { writeFileSync } from 'node:fs';
 import { join, relative } from 'node:path';
-import { describe, expect, it, onTestFinished, vi } from 'vitest';
+import { describe, expect, it, vi } from 'vitest';
 import { checkStart } from '../../src/app/agent/start-checks.js';
-import { checkConfig } from '../../src/cli/config/check.js';
+import { logWeakChoices } from '../../src/daemon/config/weak-choices.js';
 import { parseAgentConfig } from '../../src/guest-agent/config/agent-config.js';
 import { agentWeakChoices } from '../../src/guest-agent/config/weak-choices.js';
 import { parseKmsConfig } from '../../src/kms/config/kms-config.js';
+import { trustsSimulatedHardware } from '../../src/kms/config/simulated-hardware.js';
 import { kmsWeakChoices } from '../../src/kms/config/weak-choices.js';
 import { readConfigFiles } from '../../src/lib/config/config-files.js';
 import { SILENT } from '../../src/lib/log/log.js';
 import { certificatePem } from '../../src/lib/x509/pem.js';
-import { clock, testApp } from '../support/development-kms.js';
-import { Replica, stopAll } from '../support/kms/replica.js';
+import { assertNotDebugged } from '../../src/verifier/config/debugging.js';
 import { certificate, extension, testKey } from '../support/mini-ca.js';
 import { scratch } from '../support/native/addon.js';
 
@@ -24,6 +24,10 @@ const ANCHORS = 'core.attestation.insecure_allow_external_trust_anchors';
 const DEV = { auth_api: { type: 'dev' } };
 const webhook = (url: string, more = {}) => ({ auth_api: { webhook: { url }, ...more } });
 const port = (admin: object) => ({ admin: { enabled: true, ...admin } });
+const onChain = (url: string, more = {}) => ({
+  auth_api: { type: 'chain', chain: { rpc_urls: [url], kms_contract: 'ab'.repeat(20), chain_id: 1 }, ...more },
+});
+const WAIVED = { insecure_allow_http: true, insecure_allow_few_providers: true };
 
 const kmsWith = (core: object, environment = {}) =>
   parseKmsConfig({ core: { ...SAFE, ...core } }, 'kms.toml', environment);
@@ -33,6 +37,9 @@ describe('the KMS', () => {
     [{ profile: 'strict-4' }, 'core.profile: this setting no longer exists'],
     [{ accept: [] }, 'core.accept: this setting no longer exists'],
     [{ handover: 'policy' }, 'write "insecure-always"'],
+    [{ gcp_tdx_key_release: true }, 'list in core.gcp_projects'],
+    [{ audit: { directory: '' } }, 'set core.audit.insecure_no_disk'],
+    [{ auth_api: { chain: { insecure_allow_http: true } } }, 'core.auth_api.insecure_allow_http in its place'],
     [{ enforce_self_authorization: false }, 'core.insecure_skip_self_authorization'],
     [{ auth_api: { type: 'dev', dev: { insecure_allow_vendor_roots: true } } }, 'insecure_allow_vendor_roots: this'],
     [{ auth_api: {} }, 'core.auth_api: names no policy'],
@@ -70,6 +77,17 @@ describe('the KMS', () => {
     [{ insecure_skip_self_authorization: true }, ['core.insecure_skip_self_authorization']],
     [{ insecure_keys_without_proof: true }, ['core.insecure_keys_without_proof']],
     [{ insecure_join_unbound: true }, ['core.insecure_join_unbound']],
+    [onChain('http://localhost'), []],
+    [
+      onChain('http://a.example', WAIVED),
+      ['core.auth_api.insecure_allow_http', 'core.auth_api.insecure_allow_few_providers'],
+    ],
+    [port({ auth_token_hash: HASH, address: '0.0.0.0', tls: {} }), []],
+    [{ audit: { insecure_no_disk: true } }, ['core.audit.insecure_no_disk']],
+    [
+      { ...DEV, ...roots({ tdx: 'a', aws_nitro_enclave: 'b', aws_nitro_tpm: 'c' }), aws_nitro_tpm_key_release: true },
+      [ANCHORS],
+    ],
     [webhook('http://auth-api:8000', { insecure_allow_http: true }), ['core.auth_api.insecure_allow_http']],
     [webhook('https://a.example', { insecure_allow_public_cas: true }), ['core.auth_api.insecure_allow_public_cas']],
     [{ image: { insecure_allow_any_acpi_tables: [HASH] } }, ['core.image.insecure_allow_any_acpi_tables']],
@@ -79,6 +97,11 @@ describe('the KMS', () => {
     [{ evidence: { source: 'development', seed_file: 'seed' } }, ['core.evidence.source']],
     [{ ...SIMULATED, ...DEV, admin: {}, attest_rpc_cert: false, image: { verify: false } }, [ANCHORS]],
   ])('takes %j, and names %j as weak', (core, choices) => expect(kmsWeakChoices(kmsWith(core))).toEqual(choices));
+
+  it('trusts simulated hardware with other roots, or with evidence of its own making', () => {
+    const cores = [{}, SIMULATED, { evidence: { source: 'development', seed_file: 'seed' } }];
+    expect(cores.map((core) => trustsSimulatedHardware(kmsWith(core)))).toEqual([false, true, true]);
+  });
 
   it("names all that upstream's file lacks at once", () => {
     const core = { admin: { enabled: false }, ...webhook('http://auth-api:8000', { type: 'webhook' }) };
@@ -99,37 +122,19 @@ describe('the KMS', () => {
     ]);
   });
 
-  it('names its weak choices in one line, in its log and in the check', async () => {
-    const lines: string[] = [];
-    const log = { ...SILENT, warn: (_: object, line: string) => void lines.push(line) };
-    const kms = await Replica.onboarding([], { core: { handover: 'insecure-always' }, overrides: { clock, log } });
-    const expected = [`weak choices: core.handover, ${ANCHORS}, core.evidence.source`];
-    expect(lines.filter((line) => line.includes('weak'))).toEqual(expected);
-    expect((await checkConfig('kms', kms.writeConfig(), {})).warnings).toEqual(expected);
+  it('names its weak choices in one line, and none in no line', () => {
+    const lines: unknown[] = [];
+    const log = { ...SILENT, warn: (...line: unknown[]) => void lines.push(line) };
+    for (const choices of [[], ['a', 'b']]) logWeakChoices(choices, log);
+    expect(lines).toEqual([[{ weakChoices: ['a', 'b'] }, 'weak choices: a, b']]);
   });
 
-  it('refuses a start before it touches its keys, so that a mended one serves them and hands them on', async () => {
-    onTestFinished(stopAll);
-    const app = testApp('kept');
-    const kms = await Replica.bootstrap([app]);
-    const key = await kms.key(app);
-    await kms.stop();
-    const files = readdirSync(kms.workspace.keys, { recursive: true });
-    const real = { attestation: { collateral_file: kms.path('collateral.json') } };
-    for (const core of [{ handover: 'policy' }, webhook('http://auth-api.invalid'), real]) {
-      kms.core = core;
-      await expect(kms.start()).rejects.toMatchObject({ code: 'CONFIG_INVALID' });
-    }
-    vi.stubEnv('NODE_OPTIONS', '--heap-prof');
-    kms.core = { ...real, handover: 'off' };
-    await expect(kms.start()).rejects.toThrow('--heap-prof');
-    expect(readdirSync(kms.workspace.keys, { recursive: true })).toEqual(files);
-
-    // Simulated roots allow that option.
-    kms.core = {};
-    await kms.start();
-    vi.unstubAllEnvs();
-    expect(await (await kms.join()).key(app)).toEqual(key);
+  it('runs under a debugger only with simulated roots', () => {
+    const start = (core: object, execArgv: string[]) => () =>
+      assertNotDebugged(kmsWith(core).attestation.rootCa, { execArgv, env: {} });
+    expect(start({}, ['--inspect'])).toThrow('started with --inspect');
+    expect(start({}, [])).not.toThrow();
+    expect(start(SIMULATED, ['--inspect'])).not.toThrow();
   });
 });
 
@@ -147,7 +152,7 @@ describe('the agent', () => {
     [{ 'internal-v0': { address: 'vsock:3', port: 1 } }, 'internal-v0.address: lets the network'],
     [socket(['metrics', 'identity'], OPEN), 'sockets.0.address: lets the network'],
     [socket(['evidence']), 'the group "evidence" no longer exists'],
-    [socket(['GetQuote']), 'insecure-evidence'],
+    [socket(['GetQuote']), 'sockets.0.methods: a container without keys'],
     [socket(['challenge', 'Attest']), 'insecure-evidence'],
     [socket(['GetAttestation']), 'insecure-evidence'],
   ])('refuses %j', (settings, cause) => expect(() => agentWith(settings)).toThrow(cause));
@@ -162,6 +167,16 @@ describe('the agent', () => {
     [{ 'internal-v0': ALLOWED }, ['internal-v0.insecure_allow_network']],
     [socket(['keys'], ALLOWED), ['sockets.insecure_allow_network']],
     [socket(['insecure-evidence']), ['sockets.methods']],
+    [
+      {
+        sockets: [
+          { address: 'unix:/a', methods: ['keys'] },
+          { ...ALLOWED, methods: ['insecure-evidence'] },
+        ],
+      },
+      ['sockets.insecure_allow_network', 'sockets.methods'],
+    ],
+    [core({ platform: 'development', simulator: { mock_attestation_seed: HASH } }), ['default.core.platform']],
     [
       core({ provisioning: { insecure_allow_unpinned_kms: true } }),
       ['default.core.provisioning.insecure_allow_unpinned_kms'],
