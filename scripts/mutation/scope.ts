@@ -95,9 +95,9 @@ export const KEY_AREAS: Readonly<Record<string, Area>> = {
       'src/cli/policy/enclave-images.ts',
     ],
     tests: [
-      'test/kms/policy/file/{file-decisions,gpu-denial-reasons,identity-names}.test.ts',
+      'test/kms/policy/file/{app-platforms,file-decisions,gpu-denial-reasons,identity-names}.test.ts',
       'test/kms/config/{chain-rules,sev-snp-rules}.test.ts',
-      'test/kms/policy/chain/{quorum-order,requests,round,verdict}.test.ts',
+      'test/kms/policy/chain/{quorum-order,requests,round,verdict,voter}.test.ts',
       'test/kms/policy/webhook/{default-platforms,service-changes,webhook-decisions}.test.ts',
       'test/kms/policy/sign-of-root.test.ts',
       'test/cli/policy-enclave-images.test.ts',
