@@ -1,9 +1,8 @@
 import { globSync, readFileSync } from 'node:fs';
 import { dirname, join } from 'node:path';
-import { AppKeyDeriver } from '../../kms/keys/derive-app-keys.js';
+import { deriveProofKey } from '../../kms/keys/derive-app-keys.js';
 import type { ProofKey } from '../../lib/crypto/key-proof.js';
 import { p256KeyFromPem } from '../../lib/crypto/p256-pem.js';
-import { K256Key } from '../../lib/crypto/sign-message.js';
 import { hex } from '../../lib/encoding/hex.js';
 import { KEYS } from '../shared/development/folder.js';
 import type { DevelopmentRoot } from '../shared/development/roots.js';
@@ -17,8 +16,8 @@ export function proofKeysUnder(root: DevelopmentRoot, directory: string): (appId
     const folder = dirname(join(directory, file));
     const rootCaKey = p256KeyFromPem(readFileSync(join(folder, 'root-ca.key'), 'utf8'));
     if (hex(rootCaKey.spki) !== root.pin) continue;
-    const deriver = new AppKeyDeriver({ rootCaKey, k256: new K256Key(readFileSync(join(folder, 'root-k256.key'))) });
-    return (appId) => deriver.proofKey(Buffer.from(appId, 'hex'), { rootEpoch: root.epoch, appEpoch: 0 });
+    const k256 = readFileSync(join(folder, 'root-k256.key'));
+    return (appId) => deriveProofKey(k256, Buffer.from(appId, 'hex'), { rootEpoch: root.epoch, appEpoch: 0 });
   }
   throw new Error(`no KMS in ${directory} has the keys of root epoch ${root.epoch}`);
 }

@@ -91,12 +91,7 @@ export class AppKeyDeriver {
    * @throws RangeError unless `appId` is 20 bytes
    */
   proofKey(appId: Uint8Array, epochs: ProofEpochs): ProofKey {
-    requireAppId(appId);
-    return proofKeyOf(this.#k256Scalar(appId, epochs.appEpoch), epochs);
-  }
-
-  #k256Scalar(appId: Uint8Array, appEpoch: number): Uint8Array {
-    return hkdfSha256(this.#roots.k256.scalar, [appId, APP_KEY, ofEpoch(appEpoch)]);
+    return deriveProofKey(this.#roots.k256.scalar, appId, epochs);
   }
 
   #app(appId: Uint8Array, appEpoch: number): DerivedApp {
@@ -108,7 +103,7 @@ export class AppKeyDeriver {
   #derive(appId: Uint8Array, appEpoch: number): DerivedApp {
     const { rootCaKey, k256: root } = this.#roots;
     const epoch = ofEpoch(appEpoch);
-    const k256 = new K256Key(this.#k256Scalar(appId, appEpoch));
+    const k256 = new K256Key(k256Scalar(root.scalar, appId, appEpoch));
     return {
       k256,
       signature:
@@ -124,6 +119,19 @@ export class AppKeyDeriver {
       sealedEnvironment: x25519Pair(hkdfSha256(rootCaKey.scalar, [appId, epoch], 32, HKDF_SALT.sealedEnv)),
     };
   }
+}
+
+/**
+ * As `AppKeyDeriver.proofKey`, for a process without the binding of secp256k1.
+ * @param root the private value of the secp256k1 root key
+ */
+export function deriveProofKey(root: Uint8Array, appId: Uint8Array, epochs: ProofEpochs): ProofKey {
+  requireAppId(appId);
+  return proofKeyOf(k256Scalar(root, appId, epochs.appEpoch), epochs);
+}
+
+function k256Scalar(root: Uint8Array, appId: Uint8Array, appEpoch: number): Uint8Array {
+  return hkdfSha256(root, [appId, APP_KEY, ofEpoch(appEpoch)]);
 }
 
 /** Ends the context of every derivation; empty for the first keys, which are older than epochs. */
