@@ -32,7 +32,7 @@ export const KEY_AREAS: Readonly<Record<string, Area>> = {
       'src/attester/ordered-evidence.ts',
       'src/lib/crypto/key-proof.ts',
       'src/client/prove.ts',
-      'src/guest-agent/provisioning/end-boot.ts',
+      'src/guest-agent/provisioning/{end-boot,proof-key-file}.ts',
     ],
     tests: [
       'test/kms/keys/specified-vectors.test.ts',

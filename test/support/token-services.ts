@@ -8,6 +8,7 @@ import { DEVELOPMENT_ROOT_FILES } from '../../src/simulator/roots.js';
 import { createAgentDirectory } from './agent-directory.js';
 import { createWorkspace, IMAGE, SEED, testApp, type Workspace } from './development-kms.js';
 import { DSTACK } from './kms-process.js';
+import { openWindow } from './kms/admin-client.js';
 import { start, stopAll } from './kms/replicas.js';
 import { newestRoot } from './kms/rotation.js';
 import { sparePort } from '../../src/cli/dev/free-port.js';
@@ -84,6 +85,7 @@ export class TokenServices {
     cpSync(join(this.#template.directory, 'images.json'), join(workspace.directory, 'images.json'));
     const rpc = { address: '127.0.0.1', port: await sparePort() };
     const [first] = this.replicas;
+    if (first !== undefined) await openWindow(first.workspace);
     const core = {
       ...workspace.core,
       auth_api: this.#template.core['auth_api'],

@@ -241,7 +241,11 @@ it('fails a joiner that excludes its own platform', async () => {
 
 it('a KMS that excludes its own platform is not ready', async () => {
   const core = await runningOn('sev-snp', { insecure_skip_self_authorization: false });
-  const kms = createKmsApp(configOf(createWorkspace(), core));
+  const workspace = createWorkspace();
+  // Such a KMS makes no root, so it has one from a time when the gate was open.
+  const earlier = createKmsApp(configOf(workspace, { ...core, ...UNENFORCED, sev_snp_key_release: true }));
+  await earlier.start().finally(() => earlier.stop(0));
+  const kms = createKmsApp(configOf(workspace, core));
   onTestFinished(() => kms.stop(0));
   await kms.start();
   const url = `https://localhost:${portOf(kms)}`;

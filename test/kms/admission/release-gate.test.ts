@@ -87,6 +87,10 @@ it.each([
   expect(ownGateProblem(platform, { ...DEFAULT_GATES, gcpProjects })).toEqual(problem);
 });
 
+it('without a project, the gate of GCP is closed before anybody looks at a machine', () => {
+  expect(() => assertGateOpen('dstack-gcp-tdx', DEFAULT_GATES)).toThrow('core.gcp_projects is empty');
+});
+
 it('core.gcp_projects admits machines on GCP from its projects only, and concerns no other platform', async () => {
   const [onGcp, elsewhere] = [await verified(gcp()), await verified(tdx())];
   const { platform } = onGcp;

@@ -1,15 +1,15 @@
 // An operator at a practice fleet, and one application that calls it.
 import { execFile, spawn } from 'node:child_process';
 import { once } from 'node:events';
-import { readFileSync, writeFileSync } from 'node:fs';
+import { globSync, readFileSync, writeFileSync } from 'node:fs';
+import { dirname, join } from 'node:path';
 import { createInterface } from 'node:readline';
 import { promisify } from 'node:util';
 import { expect } from 'vitest';
-import { systemRoot } from '../../../src/cli/dev/bootstrap.js';
-import { proofKeysUnder } from '../../../src/cli/dev/proof-keys.js';
 import { attestedPair, machineOf, OTHER_APPS } from '../../../src/cli/dev/clients.js';
 import { hex } from '../../../src/lib/encoding/hex.js';
 import { DSTACK } from '../bin/command.js';
+import { proofKeyIn } from '../kms/proofs.js';
 import { dstack } from '../bin/run-dstack.js';
 import { type ClientIdentity, TlsClient } from '../tls-client.js';
 import type { Practice } from './practice.js';
@@ -134,6 +134,8 @@ export class Operator {
   }
 }
 
-/** The proof key of `APP`, from the disks of the replicas. */
-export const proofKeyOfApp = ({ workspace }: Practice) =>
-  proofKeysUnder(systemRoot(workspace), workspace.directory)(APP.appId);
+/** The proof key of `APP` under the first root, from the disk of any replica. */
+export function proofKeyOfApp({ directory }: Practice) {
+  const [nearest] = globSync(join(directory, 'disks/**/root-k256.key')).toSorted((a, b) => a.length - b.length);
+  return proofKeyIn({ keys: dirname(String(nearest)) }, { appId: Buffer.from(APP.appId, 'hex') });
+}

@@ -42,7 +42,8 @@ export async function startPractice(
   const workspace = createWorkspace(directory, { kms: Number(ports[0]), agent: await sparePort() }, Date.now() / 1000);
   const fleetFile = join(directory, 'fleet.toml');
   const policyFile = typeof policy === 'string' ? workspace.paths.policy : policy.url;
-  writeFileSync(workspace.paths.policy, policy === 'existing file' ? '{ "kms": {} }\n' : '{}\n');
+  // The commands give an empty policy a revision.
+  writeFileSync(workspace.paths.policy, policy === 'existing file' ? '{ "kms": {}, "chainId": 1 }\n' : '{}\n');
   let service = await startPolicyService({ policy: policyFile, host: '127.0.0.1', port: 0 });
   const head = await practiceFile(directory, service.url, `https://localhost:${ports[0]}`);
   writeFileSync(fleetFile, typeof policy === 'string' ? head : head.replace('"policy.json"', `"${policy.url}"`));
