@@ -38,7 +38,7 @@ export const KEY_AREAS: Readonly<Record<string, Area>> = {
       'test/kms/keys/specified-vectors.test.ts',
       'test/client/prove.test.ts',
       'test/kms/admission/check-proof.test.ts',
-      'test/guest-agent/provisioning/end-boot.test.ts',
+      'test/guest-agent/provisioning/{end-boot,proof-key-file}.test.ts',
     ],
   },
   'image checks': {
@@ -88,7 +88,6 @@ export const KEY_AREAS: Readonly<Record<string, Area>> = {
       'src/kms/policy/file/{file-policy,file-epochs,*-denial-reasons,identity-names}.ts',
       'src/kms/policy/webhook/{webhook-policy,webhook-calls,webhook-exchange,webhook-generation,file-calls}.ts',
       'src/kms/policy/chain/{verdict,requests,quorum,round,voter}.ts',
-      'src/kms/policy/sign-of-root.ts',
       'src/cli/chain/newest-view.ts',
       'src/kms/config/{chain-rules,sev-snp-rules}.ts',
       'src/onboard/first-root.ts',

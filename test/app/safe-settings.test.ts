@@ -188,6 +188,7 @@ describe('the agent', () => {
     [core({ insecure_allow_external_trust_anchors: true }), ['default.core.insecure_allow_external_trust_anchors']],
     [core({ platform: 'fixture', simulator: { attestation_file: 'f' } }), ['default.core.platform']],
     [core({ accepted_tcb_statuses: ['UpToDate', 'OutOfDate'] }), ['default.core.accepted_tcb_statuses']],
+    [core({ accepted_tcb_statuses: ['OutOfDateConfigurationNeeded'] }), ['default.core.accepted_tcb_statuses']],
   ])('takes %j, and names %j as weak', (settings, choices) =>
     expect(agentWeakChoices(agentWith(settings))).toEqual(choices),
   );

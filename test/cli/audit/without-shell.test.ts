@@ -160,6 +160,7 @@ it('an administrator clears the alarm about a replica that was deployed again, a
     await peer.stop();
     rmSync(peer.path('keys'), { recursive: true, force: true });
     peer.core = unattended((await kms.newest()).k256_pubkey, [kms.url]);
+    await kms.openWindow();
     await serving(await peer.start());
     await kms.start();
   };

@@ -6,6 +6,7 @@ import type { AppKeys } from '../../../src/client/app-keys.js';
 import {
   checkMeasured,
   checkProvider,
+  isStillBooting,
   keySource,
   type KeySourceInputs,
   pinOf,
@@ -102,4 +103,14 @@ it('takes only the compose file that the machine has measured, if it has a log',
       'is not the compose file this machine was measured with',
     );
   }
+});
+
+it.each([
+  [[], false],
+  [['app-id'], true],
+  [['system-ready'], false],
+  [['app-id', 'system-ready'], false],
+])('a machine with the events %j is still booting: %s', (events, expected) => {
+  const log = file('booting.log', events.map((event) => `{"event":"${event}","payload":""}\n`).join(''));
+  expect(isStillBooting(log)).toBe(expected);
 });

@@ -1,5 +1,6 @@
 import { createHash } from 'node:crypto';
 import { describe, expect, it } from 'vitest';
+import { proofKeyOf } from '../../../src/lib/crypto/key-proof.js';
 import { P256Key } from '../../../src/lib/crypto/p256.js';
 import { K256Key } from '../../../src/lib/crypto/sign-message.js';
 import { AppKeyDeriver } from '../../../src/kms/keys/derive-app-keys.js';
@@ -36,6 +37,11 @@ describe('keys of an application', () => {
     );
   });
 
+  it('include the proof key, which comes from the secp256k1 key', () => {
+    const epochs = { rootEpoch: 0, appEpoch: 1 };
+    expect(deriver.proofKey(appId, epochs)).toEqual(proofKeyOf(deriver.k256(appId, 1).key.scalar, epochs));
+  });
+
   it('stay the same when asked for again and when others have been asked for in between', () => {
     const before = [deriver.disk(appId, 0, instanceId), deriver.k256(appId, 0).key.scalar].map(hex);
     for (let i = 0; i < 5000; i++) deriver.disk(createHash('sha1').update(String(i)).digest(), 0, instanceId);
@@ -49,6 +55,7 @@ describe('keys of an application', () => {
         () => deriver.k256(odd, 0),
         () => deriver.environment(odd, 0),
         () => deriver.appCa(odd, 0),
+        () => deriver.proofKey(odd, { rootEpoch: 0, appEpoch: 0 }),
         () => deriver.disk(odd, 0, instanceId),
       ])
         expect(derive).toThrow(RangeError);

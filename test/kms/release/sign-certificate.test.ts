@@ -24,6 +24,7 @@ import { DEVELOPMENT_GCP_PROJECT } from '../../../src/simulator/tpm/tpm-pki.js';
 import { loadCertificateAuthority } from '../../../src/lib/x509/certificate-authority.js';
 import { parseCertificate } from '../../../src/lib/x509/certificate.js';
 import { type CsrConfig, signCsr } from '../../../src/lib/x509/csr.js';
+import { readProof } from '../../../src/lib/x509/dstack-extensions.js';
 import { certificatePem, parsePemChain } from '../../../src/lib/x509/pem.js';
 import { issueRootCa, issueTempCa } from '../../../src/lib/x509/profiles.js';
 import { defaultValidity } from '../../../src/lib/x509/validity.js';
@@ -245,5 +246,29 @@ describe('a request', () => {
   ])('for a server (%s) is recorded as %j, with the default validity', async (serverAuth, usages) => {
     const record = await recordOf({ serverAuth, clientAuth: !serverAuth });
     expect(record).toMatchObject({ usages, validity: defaultValidity(NOW) });
+  });
+});
+
+describe('a machine that has booted', () => {
+  async function proofOfCertificate(sent: { proof?: Uint8Array }): Promise<Uint8Array | null> {
+    const machine = tdx();
+    await machine.emitEvent?.('system-ready', new Uint8Array());
+    const evidence = encodeAttestation(await machine.attest(certificateReportData(appKey.spki)));
+    const caller = { vmConfig: '', launchTicket: '', boundMachine: null, sender: 'peer', peer: 'tcp:192.0.2.1:1' };
+    const [leaf = ''] = await signCertificate(
+      { apiVersion: 2, ...signCsr(appKey, config, evidence), ...caller, ...sent },
+      { ...dependencies, verifier: verifierOf(machine) },
+    );
+    return readProof(parseCertificate(parsePemChain(leaf, 1)[0] ?? new Uint8Array()));
+  }
+
+  it.each([{}, { proof: new Uint8Array() }])('gets a certificate without a proof for %j', async (sent) => {
+    expect(await proofOfCertificate(sent)).toBeNull();
+  });
+
+  it('gets its proof copied into the certificate, if that has the length of one', async () => {
+    const proof = new Uint8Array(48).fill(9);
+    expect([...((await proofOfCertificate({ proof })) ?? [])]).toEqual([...proof]);
+    await expect(proofOfCertificate({ proof: proof.subarray(1) })).rejects.toThrow('proof must be 48 bytes, got 47');
   });
 });
