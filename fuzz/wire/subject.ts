@@ -32,7 +32,7 @@ async function startAgent(): Promise<ListenAddress | null> {
   const keys = parseAppKeys(readFileSync(new URL('../../../fixtures/simulator/appkeys.json', import.meta.url), 'utf8'));
   const workspace = createWorkspace(folder, { kms: PORT, agent: PORT }, Date.now() / 1000);
   writeApplication(workspace, Buffer.from(keyProviderId(keys.keyProvider)).toString('hex'));
-  const vsock = { address: 'vsock:0xffffffff', port: VSOCK_PORT };
+  const vsock = { address: 'vsock:0xffffffff', port: VSOCK_PORT, insecure_allow_network: true };
   const change = { external: { tls: 'off' }, ...(kind === 'vsock' ? { internal: vsock } : {}) };
   const config = parseAgentConfig(mergeDocuments(loadConfigFile(workspace.paths.agentConfig), change), 'fuzzer');
   const listeners = await createGuestAgentApp(config, {

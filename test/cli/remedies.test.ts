@@ -167,8 +167,6 @@ follows(['dstack policy allow'], 'an entry omits the platform on which it was se
   };
   const kms = new Replica();
   kms.core = everyPlatform(kms.workspace);
-  kms.policy = '{}';
-  await kms.start();
   kms.policy = policyWith({ platforms: ['nitro-tpm'] });
   await kms.start();
   const key = await keyFor(kms, machine);
