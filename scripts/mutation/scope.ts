@@ -22,7 +22,6 @@ export const KEY_AREAS: Readonly<Record<string, Area>> = {
       'test/attestation/ra-tls/sent-evidence.test.ts',
       'test/kms/{admission/release-gate,self/self-authorization}.test.ts',
       'test/kms/{admission/admit,self/own-verdict,admission/session-binding}.test.ts',
-      'test/app/kms/root-rescue.test.ts',
     ],
   },
   proof: {
@@ -53,7 +52,6 @@ export const KEY_AREAS: Readonly<Record<string, Area>> = {
       'test/attestation/appraisal/{gcp-image,image}.test.ts',
       'test/kms/admission/verify-image.test.ts',
       'test/attestation/launch/{snp-launch,tdx-image-source}.test.ts',
-      'test/app/kms/root-rescue.test.ts',
     ],
   },
   release: {

@@ -2,7 +2,12 @@ import { expect, expectTypeOf, it } from 'vitest';
 import { admit, type AdmissionRules } from '../../../src/kms/admission/admit.js';
 import type { Guards } from '../../../src/kms/epochs/release-policy.js';
 import type { KmsDependencies } from '../../../src/kms/handlers/kms.js';
-import { assertGateOpen, ownGateProblem, releaseGatesOf } from '../../../src/kms/admission/release-gate.js';
+import {
+  assertAdmitsItself,
+  assertGateOpen,
+  ownGateProblem,
+  releaseGatesOf,
+} from '../../../src/kms/admission/release-gate.js';
 import type { SessionBindingOptions } from '../../../src/kms/admission/session-binding.js';
 import type { OnboardingOptions } from '../../../src/onboard/onboarding.js';
 import { plainBoot, withVtpm } from '../../support/attestation/with-vtpm.js';
@@ -85,6 +90,12 @@ it.each([
 ])('a KMS in project %s with the projects %j knows if it excludes its own', async (own, gcpProjects, problem) => {
   const { platform } = await withVtpm(machineOf(app), plainBoot(IMAGE), own).attest(new Uint8Array(64));
   expect(ownGateProblem(platform, { ...DEFAULT_GATES, gcpProjects })).toEqual(problem);
+});
+
+it('a KMS gets root keys only if its gates admit its own platform', async () => {
+  const { platform } = await nitroTpm().attest(new Uint8Array(64));
+  expect(() => assertAdmitsItself(platform, DEFAULT_GATES)).toThrow('excludes that platform');
+  expect(() => assertAdmitsItself(platform, { ...DEFAULT_GATES, nitroTpmKeyRelease: true })).not.toThrow();
 });
 
 it('without a project, the gate of GCP is closed before anybody looks at a machine', () => {

@@ -120,6 +120,25 @@ describe('plain TDX and SEV-SNP: launch measurements registered for the image', 
   });
 });
 
+it.each([
+  ['app', true, 'IMAGE_NOT_VERIFIABLE'],
+  ['app', false, 'accepted'],
+  ['kms', true, 'accepted'],
+] as const)(
+  'an unlisted image of role %s on GCP, with registers of others listed: %s',
+  async (as, isListed, outcome) => {
+    const rules = knowing([]);
+    const known = { ...rules.known, listsGcpImage: () => isListed };
+    const checked = verifyImage(gcp, gcpImage(), { ...rules, known }, as);
+    expect(
+      await checked.then(
+        () => 'accepted',
+        ({ code }) => code,
+      ),
+    ).toBe(outcome);
+  },
+);
+
 describe('GCP: firmware and kernel image in the vTPM', () => {
   const judge = (image: { hash: string; vmConfig: string }, firmware?: string[]) =>
     verifyImage(gcp, image, knowing([], firmware), 'app');
