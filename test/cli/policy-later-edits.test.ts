@@ -89,7 +89,7 @@ it.each([
     name: 'a platform, if the copy has no list',
     history: [platforms('tdx', 'nitro'), platforms('nitro')],
     copy: [],
-    undone: ['- platforms tdx', '+ platforms nitro'],
+    undone: ['- platforms tdx'],
   },
   {
     name: 'a platform, if the restored policy had no list',
@@ -117,11 +117,11 @@ it.each([
   },
   {
     name: 'no platform that a revocation has only spelt out',
-    history: [[], platforms('tdx', 'nitro')],
-    copy: platforms('nitro', 'sev-snp'),
-    undone: ['- platforms sev-snp'],
+    history: [[], platforms('nitro')],
+    copy: platforms('tdx', 'sev-snp'),
+    undone: ['- platforms tdx'],
   },
-  { name: 'an empty list', history: [[], platforms()], copy: [], undone: ['+ platforms'] },
+  { name: 'an empty list', history: [[], platforms()], copy: [], undone: ['- platforms tdx', '- platforms nitro'] },
   {
     name: 'a higher epoch',
     history: [[], ['currentAppEpoch 2']],

@@ -63,12 +63,16 @@ export class LaterEdits {
     };
   }
 
-  /** A list that replaces "any" allows nothing new. Its lines would undo a lost revocation. */
+  /** A list that replaces "any", or spells out a default, allows nothing new. Its lines would undo a lost revocation. */
   #addedBeyond(copy: readonly string[]): string[] {
     const [before, epochs] = [confinementOf(this.#oldest), epochsIn(copy)];
-    const wasOpen = (line: string): boolean => before.get(line.replace(/ .*/, '')) === null;
+    const wasAllowed = (line: string): boolean => {
+      const [list = '', value] = line.split(' ');
+      const allowed = before.get(list);
+      return allowed !== undefined && (allowed === null || value === undefined || allowed.includes(value));
+    };
     const added = without(without(this.#newest ?? [], this.#oldest), copy);
-    return added.filter((line) => !wasOpen(line) && !isReached(line, epochs));
+    return added.filter((line) => !wasAllowed(line) && !isReached(line, epochs));
   }
 
   /** Where the copy allows any value, it needs the whole list of the newest revision to keep out a revoked one. */
