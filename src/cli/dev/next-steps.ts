@@ -36,7 +36,7 @@ export function newcomerLines(
   return [
     '',
     `Get a key of your application. The same name gives the same key${startsAnew ? '' : ', after a restart too'}:`,
-    `  curl --unix-socket ${typed(agentSocket)} http://localhost/GetKey -H 'Content-Type: application/json' -d '{"path":"my-api-key"}'`,
+    `  curl --unix-socket ${typed(agentSocket)} 'http://localhost/GetKey?path=my-api-key'`,
     '',
     'Set up a shell for the command line and the SDKs, then look around:',
     `  . ${typed(environmentFile(directory))}`,
