@@ -65,7 +65,7 @@ it('has a test below for each call of the page', () => {
 
 it('the agent and the KMS on TDX', async () => {
   const { socket, outside, kms } = await developmentSystem(/^ready$/m);
-  const { key } = await sameInAll(socket, GuestAgent.method.getKey, { name: 'my-api-key' });
+  const { key } = await sameInAll(socket, GuestAgent.method.getKey, { path: 'my-api-key' });
   expect(key).toMatch(/^[0-9a-f]{64}$/);
 
   // Each call makes a new key and certificate, so only their number can be compared.

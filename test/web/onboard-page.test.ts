@@ -128,7 +128,13 @@ test('on hardware, the page has the new keys verified strictly', async (context)
   writeFileSync(policyFile, '{}');
   // The simulator stands in for the vendor, and the configuration knows nothing of that.
   const attestation = { collateral_file: join(directory, 'collateral.json') };
-  const config = configOf(workspace, { evidence: {}, attestation, insecure_skip_self_authorization: true });
+  const admin = {
+    socket: join(directory, 'admin.sock'),
+    auth_token_hash: 'ab'.repeat(32),
+    address: '127.0.0.1',
+    port: 0,
+  };
+  const config = configOf(workspace, { evidence: {}, attestation, admin, insecure_skip_self_authorization: true });
   kms = createKmsApp(config, { clock, evidence: machineOf(app), roots: developmentRoots(SEED) });
   await kms.start();
   await withPage(`http://127.0.0.1:${portOf(kms)}/`, join(directory, 'browser'), async (page) => {

@@ -72,7 +72,8 @@ async function bootAgent(files: AgentDirectory, root: ListedRoot): Promise<Guest
 async function askKms(kms: Replica, app: TestApp, root: ListedRoot, current: Epochs, named: readonly Epochs[]) {
   const keyProvider = { name: 'kms', id: root.ca_pubkey } as const;
   const machine = machineOf(app, { app: { ...app, instanceId: INSTANCE_ID, keyProvider, storageFs: '' } });
-  const proofKey = proofKeyIn(kms.workspace, app, { rootEpoch: root.epoch, appEpoch: current.app_epoch });
+  const keys = (kms.core['keyring_dir'] as string | undefined) ?? kms.workspace.keys;
+  const proofKey = proofKeyIn({ keys }, app, { rootEpoch: root.epoch, appEpoch: current.app_epoch });
   const identity = await attestedIdentity(kms.port, machine, proofKey);
   const session = await openSession('prpc over HTTP/1.1', kms.port, identity);
   cleanups.push(() => session.close());

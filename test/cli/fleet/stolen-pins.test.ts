@@ -51,7 +51,7 @@ async function serve(folder: string, policy = practice.policyFile): Promise<void
 function pin(...files: string[]): void {
   const pins = files.map((file) => readFileSync(at(file), 'utf8')).join('');
   const lines = `auth_api.webhook.url = "https://127.0.0.1:${port}"\nauth_api.webhook.ca = """\n${pins}"""\n`;
-  operator.edit(/^auth_api\.webhook\.url[^]*?(?=^identity)/m, lines);
+  operator.edit(/^auth_api\.webhook\.url[^]*?(?=^identity|^backup)/m, lines);
 }
 
 /** The steps of the manual: the spare in `from` becomes the CA in `to`, and gets a new spare. */

@@ -18,6 +18,7 @@ import { machineNamed } from '../../support/any-platform.js';
 import { CLOSED, listening, vendors } from '../../support/cli/doctor.js';
 import { createWorkspace, NOW, SEED, testApp } from '../../support/development-kms.js';
 import { WANTED } from '../../support/signed-collateral.js';
+import { COLLATERAL_WITHOUT_AMD_LISTS } from '../../support/verifier/verdicts.js';
 
 const DAY = 86_400;
 const AWAY = `http://${CLOSED}`;
@@ -59,7 +60,7 @@ const keyService = (answers: ReturnType<typeof lists>): Promise<string> =>
     out.writeHead(found === undefined ? 404 : 200).end(found?.body);
   });
 
-const REFUSED = /^1 .*failed +collateral [^\n]*AMD[^\n]*get no keys[^\n]*snp-revocation-optional/s;
+const REFUSED = /^1 .*failed +collateral [^\n]*AMD[^\n]*get no keys[^\n]*amd_kds or collateral_file/s;
 
 it.each<[string, () => Promise<string>, RegExp]>([
   ['delivers', () => keyService(lists()), /^0 .*ok +collateral [^\n]*Intel.*ok +collateral [^\n]*AMD/s],
@@ -88,6 +89,7 @@ it("a missing list of AMD's is a warning once the cache has the list", async () 
 it("a collateral file needs AMD's list", async () => {
   const { at, check } = operator();
   const file = { collateral_file: at('collateral.json') };
+  writeFileSync(at('collateral.json'), COLLATERAL_WITHOUT_AMD_LISTS);
   expect(await check({}, STRICT, file)).toMatch(REFUSED);
   writeFileSync(at('collateral.json'), recordingJson([...vendorAnswers(SEED, { now: NOW }), ...lists()]));
   expect(await check({}, STRICT, file)).toMatch(/^0 .*ok +collateral [^\n]*AMD/s);

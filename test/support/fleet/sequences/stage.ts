@@ -89,8 +89,8 @@ async function setUp(world: World): Promise<void> {
   const { site, oracle } = world;
   await site.policies.start();
   await site.addReplicas(site.kind.replicas);
-  for (const appId of [PINNED, UNPINNED]) await allowVersion(world, appId);
   await pursue(world, 'apply');
+  for (const appId of [PINNED, UNPINNED]) await allowVersion(world, appId);
   if (site.kind.origin === 'adopted') await adopt(world);
   await oracle.storeData();
   await pursue(world, 'backup');
