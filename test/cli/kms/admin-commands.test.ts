@@ -27,7 +27,8 @@ describe('the commands for a running KMS', () => {
     expect(await at('status')).toEqual([0, expect.stringMatching(/KMS +serving, ready, v/)]);
 
     const appId = 'ab'.repeat(20);
-    writeFileSync(workspace.policyFile, JSON.stringify({ apps: { [appId]: { composeHashes: ['cd'.repeat(32)] } } }));
+    const entry = { composeHashes: ['cd'.repeat(32)], allowAnyDevice: true };
+    writeFileSync(workspace.policyFile, JSON.stringify({ apps: { [appId]: entry } }));
     expect(await at('reload')).toEqual([
       0,
       expect.stringContaining(`policy file: + apps.${appId}.composeHashes ${'cd'.repeat(32)}\n`),
@@ -46,7 +47,7 @@ describe('the commands for a running KMS', () => {
     expect((await client.get('/ready')).status).toBe(503);
     expect(await at('status')).toEqual([1, expect.stringMatching(/failed +in service +taken out of service/)]);
     expect(await at('drain', '--undo')).toEqual([0, 'The KMS is back in service.\n']);
-    expect(await at('handover', '--minutes', '5')).toEqual([1, expect.stringContaining('core.handover is "policy"')]);
+    expect(await at('handover', '--minutes', '5')).toEqual([0, expect.stringContaining('For 5 minutes')]);
   });
 
   it('say when there is none, or they cannot know where', async () => {
@@ -57,6 +58,12 @@ describe('the commands for a running KMS', () => {
 });
 
 describe('dstack kms check', () => {
+  const withoutCollateral = (core: Record<string, unknown>) => ({
+    ...(core['attestation'] as object),
+    collateral_file: null,
+    urls: { pccs: 'http://127.0.0.1:1' },
+  });
+
   async function check(core: object): Promise<readonly [number | null, Readonly<Record<string, string>>]> {
     const file = join(createWorkspace().directory, 'kms.json');
     writeFileSync(file, JSON.stringify({ core }));
@@ -75,7 +82,7 @@ describe('dstack kms check', () => {
     const [file, missing] = [join(directory, 'file'), join(directory, 'missing/cache')];
     writeFileSync(file, '');
     const image = { download_url: 'https://127.0.0.1:1/{OS_IMAGE_HASH}', cache_dir: join(file, 'cache') };
-    const attestation = { urls: { pccs: 'http://127.0.0.1:1' }, collateral_cache_dir: missing };
+    const attestation = { ...withoutCollateral(core), collateral_cache_dir: missing };
     const [, checks] = await check({ ...core, image, attestation, audit: { directory: file } });
     expect(Object.entries(checks).filter(([subject]) => subject.startsWith('core.'))).toEqual([
       [`core.image.cache_dir ${file}/cache/images`, expect.stringContaining(`warning: ${file} is not a folder, so `)],
@@ -96,7 +103,7 @@ describe('dstack kms check', () => {
     );
     const joining = {
       ...core,
-      attestation: { urls: { pccs: 'http://127.0.0.1:1' } },
+      attestation: withoutCollateral(core),
       evidence: { source: 'agent', agent_address: 'unix:/nowhere.sock' },
       join: [source.url, 'https://127.0.0.1:1'],
       expected_root: source.root,

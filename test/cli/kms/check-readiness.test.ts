@@ -83,7 +83,7 @@ it.each<[string, (write: (name: string, text: string) => string) => object, RegE
 it('fails an audit folder that is a file', async () => {
   const { check, write } = operator();
   expect(await check({ audit: { directory: write('file', '') } })).toMatch(
-    /^1 Failed: core.audit.directory, audit log\./,
+    /^1 Failed: core.audit.directory, audit log, served applications\./,
   );
 });
 
