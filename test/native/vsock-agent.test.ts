@@ -122,7 +122,7 @@ test('the application listener works over vsock, and lets calls in flight finish
 
 test('an address in use ends the agent with the reason, and leaves nothing open', async () => {
   const twice = { address: 'vsock:1', port: 9000 };
-  const agent = await spawnAgent({ internal: twice, external: twice });
+  const agent = await spawnAgent({ internal: { ...twice, insecure_allow_network: true }, external: twice });
   expect((await once(agent.process, 'close'))[0]).toBe(1);
   expect(agent.log()).toContain('listen on vsock 1:9000: Address already in use');
   expect(existsSync(agent.directory.tappdSock)).toBe(false);

@@ -77,7 +77,7 @@ async function refuses(command: string, reason: string | RegExp): Promise<void> 
 }
 
 it('sets a fleet up, and goes on from its own edits that are not in force yet', async () => {
-  writeFileSync(master, '{ "kms": {} }\n');
+  copyFileSync(served, master);
   operator.edit('policy.json', 'master.json');
   practice.addReplicas('a', 'b');
   await operator.run('apply', 4);

@@ -43,7 +43,7 @@ export function* diskFindings(picture: Picture): Iterable<Finding> {
     yield finding(
       'NOTE',
       '',
-      `It is not known when the audit log fills the disk of ${namesOf(withoutForecast)}. A forecast needs six hours of a log on a disk, and dstack-node 0.5 or later.`,
+      `It is not known when the audit log fills the disk of ${namesOf(withoutForecast)}. A forecast needs six hours of a log on a disk.`,
     );
 }
 
