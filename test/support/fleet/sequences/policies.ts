@@ -72,9 +72,9 @@ export class Policies {
     this.own = kind === 'copy' || kind === 'sent' ? join(workstation, 'policy.json') : this.served;
     this.#common = join(elsewhere, 'common.json');
     this.#port = port;
-    // `apply` numbers a policy that has no `kms`.
+    // The commands number an empty policy.
     if (kind === 'sent') for (const path of [this.own, this.served]) writePolicy(path, {});
-    else if (kind !== 'database') for (const path of this.all) writePolicy(path, { kms: {} });
+    else if (kind !== 'database') for (const path of this.all) writePolicy(path, { kms: {}, chainId: 1 });
     if (!hasTls) return;
     const pem = (name: string): string => join(elsewhere, `policy-${name}.pem`);
     this.#tls = { cert: pem('cert'), key: pem('key'), trusted: pem('trusted') };
