@@ -159,7 +159,7 @@ export const SCORED_AREAS: Readonly<Record<string, Area>> = {
   },
   'safe settings': {
     sources: [
-      'src/**/config/{weak-choices,unsafe-settings,debugging,sockets-config,removed-settings,simulated-hardware}.ts',
+      'src/**/config/{weak-choices,unsafe-settings,debugging,sockets-config,removed-settings,trusted-hardware}.ts',
     ],
     tests: ['test/app/safe-settings.test.ts'],
   },

@@ -6,7 +6,7 @@ import { logWeakChoices } from '../../src/daemon/config/weak-choices.js';
 import { parseAgentConfig } from '../../src/guest-agent/config/agent-config.js';
 import { agentWeakChoices } from '../../src/guest-agent/config/weak-choices.js';
 import { parseKmsConfig } from '../../src/kms/config/kms-config.js';
-import { trustsSimulatedHardware } from '../../src/kms/config/simulated-hardware.js';
+import { trustsSimulatedHardware } from '../../src/kms/config/trusted-hardware.js';
 import { kmsWeakChoices } from '../../src/kms/config/weak-choices.js';
 import { readConfigFiles } from '../../src/lib/config/config-files.js';
 import { SILENT } from '../../src/lib/log/log.js';

@@ -45,7 +45,7 @@ it('quotes only messages and codes that the program has', () => {
 
 it('quotes what a misspelled setting prints', async () => {
   const file = join(await scratch(), 'kms.toml');
-  writeFileSync(file, '[core]\ncert_dirr = "keys"\n');
+  writeFileSync(file, '[core]\ncert_dirr = "keys"\nauth_api.file.path = "policy.json"\n');
   expect((await dstack(['kms', '--config', file])).stderr).toMatch(/^dstack: .*kms\.toml: core: Unrecognized key/m);
 }, 60_000);
 

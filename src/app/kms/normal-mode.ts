@@ -46,7 +46,7 @@ import type { RequestHandler } from '../../http/connection.js';
 import { LateHandler } from '../../http/late-handler.js';
 import type { ServedRoots } from '../../kms/epochs/served-roots.js';
 import { acrossActivation } from '../../kms/handlers/across-activation.js';
-import { trustsSimulatedHardware } from '../../kms/config/simulated-hardware.js';
+import { trustsSimulatedHardware } from '../../kms/config/trusted-hardware.js';
 import { readAdminTls } from '../../kms/config/admin-tls.js';
 import type { ShownRoots } from '../../kms/epochs/shown-roots.js';
 import type { ClientHello, TlsIdentity } from '../../http/caller/tls-session.js';

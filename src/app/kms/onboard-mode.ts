@@ -7,7 +7,7 @@ import type { Listener } from '../../http/listen/listener.js';
 import { listenTcp } from '../../http/listen/tcp.js';
 import { REPLICA_HEADER } from '../../http/one-replica.js';
 import { createRequestHandler } from '../../http/request-handler.js';
-import { trustsSimulatedHardware } from '../../kms/config/simulated-hardware.js';
+import { trustsSimulatedHardware } from '../../kms/config/trusted-hardware.js';
 import { Restore } from '../../kms/backup/restore.js';
 import type { SentRecord } from '../../kms/epochs/served-record.js';
 import { type KeyOrigin, Onboarding } from '../../onboard/onboarding.js';

@@ -47,7 +47,7 @@ it.for(['keys', 'keys/root-ca.key', 'keys/rpc.crt', 'keys/rpc-domain'])(
 );
 
 it('both checks fail when the TLS key beside a keyring cannot be read', { timeout: 60_000 }, async (context) => {
-  const { ofKms, ofConfig } = (await stoppedKms(context, true)).checked('keys/rpc.key', 0);
+  const { ofKms, ofConfig } = (await stoppedKms(context, true)).checked('ring/rpc.key', 0);
   expect(ofKms).toMatch(/^1 .*failed +key directory[^\n]*EACCES/s);
   expect(ofConfig).toMatch(/^1 .*key directory.*EACCES/s);
 });

@@ -7,7 +7,7 @@ import { isUndecided } from '../../../attestation/verdict/summary.js';
 import type { EvidenceVerdict } from '../../../attestation/verdict/verdict.js';
 import { decodeAttestation } from '../../../attestation/wire/decode.js';
 import type { KmsConfig } from '../../../kms/config/kms-config.js';
-import { trustsSimulatedHardware } from '../../../kms/config/simulated-hardware.js';
+import { trustsSimulatedHardware } from '../../../kms/config/trusted-hardware.js';
 import { chosen } from '../../../daemon/config/weak-choices.js';
 import { OWN_VIEW } from '../../../kms/self/own-evidence.js';
 import { MAX_ROOT_BYTES } from '../../../lib/encoding/file-sizes.js';
