@@ -1,7 +1,4 @@
 import { execFileSync } from 'node:child_process';
-import { writeFileSync } from 'node:fs';
-import { join } from 'node:path';
-import { stringify } from 'smol-toml';
 import { expect, it, onTestFinished } from 'vitest';
 import { homeFolder, spawnDev } from '../support/bin/dev.js';
 import { documentedFleet, joinFleet } from '../support/documented-fleet.js';
@@ -17,8 +14,7 @@ it('holders with keys of age-keygen get a backup that they can open, as the page
   const before = async (command: string): Promise<void> => {
     if (!command.startsWith('dstack kms backup')) return;
     const holders = ['security', 'escrow'].map((name) => ({ name, recipient: keygen('-y', `${name}.key`) }));
-    writeFileSync(join(fleet.folder, 'kms.toml'), stringify({ core: { backup: { threshold: 2, holders } } }));
-    await joinFleet(fleet, 'kms-b', 'kms-a');
+    await joinFleet(fleet, 'kms-b', 'kms-a', { backup: { threshold: 2, holders } });
   };
   onTestFinished(await follow('docs/guides/backup.md', { ...fleet, to: 'Restore', before }));
 }, 180_000);

@@ -35,7 +35,6 @@ it('whoever follows the page rotates the root in a policy file, on a chain and a
     async before(command, shell) {
       const run = async (line: string) => expect(await shell.run(line)).toMatchObject({ status: 0 });
       if (!command.includes('register-root root-0.json')) return;
-      await run('dstack kms handover --minutes 10 --config kms-a.toml');
       await joinFleet(fleet, 'kms-b', 'kms-a');
       await run('dstack kms handover --minutes 0 --config kms-a.toml');
       await run(

@@ -67,7 +67,9 @@ export async function joinFleet(
   writeFileSync(join(folder, `${name}.toml`), `${own[`[core]\ncert_dir = "${name}"\n`]}${settings}`);
   const replica = startService(['kms', '--config', `${name}.toml`], { cwd: folder });
   await replica.logged('serving Onboard');
-  expect(await startService(['kms', 'handover', '--config', `${source}.toml`], { cwd: folder }).ended).toBe(0);
+  expect(
+    await startService(['kms', 'handover', '--minutes', '10', '--config', `${source}.toml`], { cwd: folder }).ended,
+  ).toBe(0);
   const port = Number(String(own[`${name}.example.com:8000`]).split(':')[1]);
   const request = { source_url: `https://${own[`${source}.example.com:8000`]}`, domain: 'localhost' };
   expect(await post(port, 'Onboard', request)).toMatchObject({ status: 200 });
@@ -82,7 +84,13 @@ export function dotted(value: object, path = ''): string {
     .map(([key, inner]: [string, unknown]) =>
       typeof inner === 'object' && inner !== null && !Array.isArray(inner)
         ? dotted(inner, `${path}${key}.`)
-        : `${path}${key} = ${JSON.stringify(inner)}\n`,
+        : `${path}${key} = ${inline(inner)}\n`,
     )
     .join('');
+}
+
+function inline(value: unknown): string {
+  if (Array.isArray(value)) return `[${value.map(inline).join(', ')}]`;
+  if (typeof value !== 'object' || value === null) return JSON.stringify(value);
+  return `{ ${dotted(value).trim().replaceAll('\n', ', ')} }`;
 }

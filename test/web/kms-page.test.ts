@@ -38,6 +38,7 @@ test('the page of a KMS on hardware', async (context) => {
   const config = configOf(workspace, {
     evidence: {},
     attestation: { collateral_file: join(workspace.directory, 'collateral.json') },
+    admin: { auth_token_hash: 'ab'.repeat(32), address: '127.0.0.1', port: 0 },
     insecure_skip_self_authorization: true,
     onboard: ONBOARD,
   });
