@@ -70,7 +70,8 @@ export function answersOf({ intel = NOW, google = NOW + 7 * DAY - 1, amd = NOW +
   const { published } = createDevelopmentTpmPki(SEED, { crlWindow: week(google) });
   const all = vendorAnswers(SEED, { now: intel }).map((one) => ({ ...one, body: published.get(one.url) ?? one.body }));
   const listed = changed(all, /cert_chain$/, () => Buffer.from(certificatePem(LISTED_ASK)));
-  return changed(listed, /Genoa\/crl$/, () => developmentCrl(ARK, [], week(amd)));
+  const ofGenoa = listed.filter(({ url }) => !/(Milan|Turin)\/crl$/.test(url));
+  return changed(ofGenoa, /Genoa\/crl$/, () => developmentCrl(ARK, [], week(amd)));
 }
 
 const COLLATERAL = 'collateral has ended, so machines of its kind are refused';
