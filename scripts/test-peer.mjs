@@ -1,6 +1,6 @@
 // `npm run test:interop -- peer --peer <URL> --config <file>`: hands the root keys over between a KMS of this build and a running
 // one of any other, and compares the keys of 100 applications.
-//   https://…  a KMS that has keys: ours joins it
+//   https://…  a KMS that has keys, and whose window is open if it has one: ours joins it
 //   http://…   a KMS without keys, which serves Onboard: it joins ours, which makes a root for that
 // The file is an ordinary configuration of our KMS: policy, evidence and trust must fit the other one. Its key directory is
 // not used.

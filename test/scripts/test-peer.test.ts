@@ -25,6 +25,8 @@ it('compares a KMS of this build with a running one, which has keys or joins', a
     return (await promisify(execFile)(process.execPath, args, { cwd: folder })).stdout;
   };
   configure('kms-b');
+  const opening = startService(['kms', 'handover', '--minutes', '10', '--config', 'kms-a.toml'], { cwd: folder });
+  expect(await opening.ended).toBe(0);
   expect(await compare(`https://${own['kms-a.example.com:8000']}`)).toMatch(/^ours joined .*: same keys for 100 /);
   configure('kms-c');
   await startService(['kms', '--config', 'kms-c.toml'], { cwd: folder }).logged('serving Onboard');
