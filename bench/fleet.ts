@@ -3,7 +3,10 @@ import type { Attestation } from '../src/attestation/evidence/attestation.js';
 import { encodeAttestation, wireFor } from '../src/attestation/wire/decode.js';
 import { stripForCertificate } from '../src/attestation/wire/strip.js';
 import { osImageHashOf } from '../src/attestation/evidence/vm-config.js';
+import { systemRoot } from '../src/cli/dev/bootstrap.js';
+import { proofKeysUnder } from '../src/cli/dev/proof-keys.js';
 import type { Application, Workspace } from '../src/cli/dev/workspace.js';
+import { makeProof } from '../src/lib/crypto/key-proof.js';
 import { randomP256Key } from '../src/lib/crypto/p256.js';
 import { p256KeyFromPem, p256KeyToPem } from '../src/lib/crypto/p256-pem.js';
 import { certificateReportData } from '../src/lib/crypto/report-data.js';
@@ -24,7 +27,12 @@ export interface Pair {
   readonly key: string;
 }
 
-export type Attester = (reportData: Uint8Array) => Attestation;
+/** Makes the evidence of a machine that has booted. */
+export interface Attester {
+  (reportData: Uint8Array): Attestation;
+  /** The proof that such evidence needs. */
+  readonly prove: (reportData: Uint8Array) => Uint8Array;
+}
 
 /** RA-TLS identities of new machines. */
 export function fleet(workspace: Workspace, listed: Application, count: number, tempCa: Pair): Pair[] {
@@ -36,9 +44,10 @@ export function certifier(tempCa: Pair): (attest: Attester) => Pair & { readonly
   const issuer = loadCertificateAuthority(tempCa.cert, p256KeyFromPem(tempCa.key));
   return (attest) => {
     const key = randomP256Key(randomBytes);
-    const attestation = encodeAttestation(stripForCertificate(attest(certificateReportData(key.spki))));
+    const reportData = certificateReportData(key.spki);
+    const attestation = encodeAttestation(stripForCertificate(attest(reportData)));
     const certificate = issueRaClient(
-      { spki: key.spki, attestation, validity: defaultValidity(Date.now() / 1000) },
+      { spki: key.spki, attestation, validity: defaultValidity(Date.now() / 1000), proof: attest.prove(reportData) },
       issuer,
     );
     return { cert: certificatePem(certificate), key: p256KeyToPem(key), spki: key.spki };
@@ -59,6 +68,8 @@ export function attesters(workspace: Workspace, listed: Application, count: numb
 export function attesterFactory(workspace: Workspace): (listed: Application) => Attester {
   const pki = createDevelopmentTdxPki(workspace.seed);
   const imageHash = osImageHashOf(workspace.vmConfig, { unwrap: false });
+  const proofKeyOf = proofKeysUnder(systemRoot(workspace), workspace.directory);
+  const end = BigInt(defaultValidity(Date.now() / 1000).notAfter);
   let made = 0;
   return (listed) => {
     const app = {
@@ -70,11 +81,13 @@ export function attesterFactory(workspace: Workspace): (listed: Application) => 
     const domain = machine(pki, made++, imageHash);
     for (const event of firstEvents({ app: { ...app, instanceId: randomBytes(20) } })) domain.extend(event);
     const { runtimeEvents } = domain;
-    return (reportData) => ({
+    const attest = (reportData: Uint8Array): Attestation => ({
       wire: wireFor(runtimeEvents),
       platform: { kind: 'tdx', ...domain.quoted(reportData) },
       stack: { kind: 'dstack', reportData, runtimeEvents, config: workspace.vmConfig, reportDataPayload: null },
     });
+    const proofKey = proofKeyOf(listed.appId);
+    return Object.assign(attest, { prove: (reportData: Uint8Array) => makeProof(proofKey, reportData, end) });
   };
 }
 

@@ -101,11 +101,12 @@ function newMachine(
       });
     },
     issueToken(port, { challenge }) {
-      const evidence = attest(tokenReportData(Buffer.from(String(challenge), 'hex'), AUDIENCES));
+      const reportData = tokenReportData(Buffer.from(String(challenge), 'hex'), AUDIENCES);
       const body = {
         audiences: AUDIENCES,
         challenge,
-        attestation: hex(encodeAttestation(evidence)),
+        attestation: hex(encodeAttestation(attest(reportData))),
+        proof: hex(attest.prove(reportData)),
         vm_config: vmConfig,
       };
       return connected(port, ANONYMOUS, (socket) => post(socket, 'IssueJwtSvid', body));

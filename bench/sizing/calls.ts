@@ -102,7 +102,8 @@ export function tokenCalls({ workspace, system, port }: KmsTarget): Calls {
     const reportData = tokenReportData(Buffer.from(challenge, 'hex'), audiences);
     return attesters(workspace, system, count).map((attest) => {
       const attestation = hex(encodeAttestation(attest(reportData)));
-      const body = JSON.stringify({ audiences, challenge, attestation, vm_config: workspace.vmConfig });
+      const proof = hex(attest.prove(reportData));
+      const body = JSON.stringify({ audiences, challenge, attestation, proof, vm_config: workspace.vmConfig });
       return async (caller) => {
         await poll(caller);
         await post(anew(caller), '/prpc/IssueJwtSvid?json', body, '"token"');
