@@ -1,8 +1,8 @@
 // Input as people save and type it. `inputs/cases.json` gives each right result in words; RESULTS makes assertions of them.
 import { exec } from 'node:child_process';
-import { writeFileSync } from 'node:fs';
+import { readFileSync, writeFileSync } from 'node:fs';
 import { homedir } from 'node:os';
-import { join } from 'node:path';
+import { basename, join } from 'node:path';
 import { pino } from 'pino';
 import { afterAll, beforeAll, expect, it } from 'vitest';
 import { createGuestAgentApp } from '../../src/app/agent/guest-agent.js';
@@ -12,6 +12,7 @@ import { loadConfigFile } from '../../src/lib/config/load-file.js';
 import { createAgentDirectory } from '../support/agent-directory.js';
 import { DSTACK } from '../support/bin/command.js';
 import { captureJson, capturePath } from '../support/conformance.js';
+import { completedConfig } from '../support/kms/completed-config.js';
 
 interface Case {
   readonly run?: string;
@@ -44,14 +45,16 @@ const RESULTS: readonly (readonly [string, number, RegExp | { readonly sameAs: s
   ['log-level', 0, /^OK/],
   ['address-with-port', 1, /the port belongs in rpc\.port/],
   ['tilde', 0, /^OK/],
-  ['policy-without-type', 1, /file\.path: has no effect without type = "file"/],
+  // The table now chooses the type.
+  ['policy-without-type', 0, /^OK/],
   ['--at 20261226', 2, /--at/],
   ['--app-id 42070d8b', 0, /"appId":"42070d8b/],
   ['--since 01/12', 2, /--since.*ISO 8601/],
   ['Asia/Tokyo', 0, { sameAs: 'dstack audit export clean/audit' }],
   ['0X12AB', 200, /"quote"/],
   ['policy/bom', 0, /^0 applications/],
-  ['policy/utf16', 0, /^1 applications/],
+  // It is read, and its entry names no devices.
+  ['policy/utf16', 1, /^apps\.(a0){20}\.allowAnyDevice: must be/],
   ['utf16.toml', 0, /^OK/],
   ['latin1', 2, /not UTF-8, line 2/],
   ['UPPER', 0, /^OK/],
@@ -109,8 +112,20 @@ function shell(command: string): Promise<Outcome> {
   });
 }
 
+/** These files are fragments, and a KMS needs a policy and an admin token. Both are appended, in the file's encoding. */
+const FRAGMENT = /(?<=config check kms )config\/(?:address-with-port|tilde|policy-without-type|utf16|UPPER)\.\w+/;
+
+function completed(name: string): string {
+  const saved = readFileSync(inputPath(name));
+  const policy = saved.includes('auth_api') ? '' : '[core.auth_api.webhook]\nurl = "http://127.0.0.1:1"\n';
+  const more = `\n[core.admin]\nauth_token_hash = "${'ab'.repeat(32)}"\n${policy}`;
+  const path = join(directory.path, basename(name));
+  writeFileSync(path, Buffer.concat([saved, Buffer.from(more, saved[0] === 0xff ? 'utf16le' : 'utf8')]));
+  return path;
+}
+
 async function outcomeOf({ run, policy, compose = '' }: Case): Promise<Outcome> {
-  if (run !== undefined) return shell(run);
+  if (run !== undefined) return shell(run.replace(FRAGMENT, completed));
   if (policy !== undefined) {
     const core = {
       handover: 'off',
@@ -157,5 +172,5 @@ it('takes the accepted log level and home directory as they were meant', async (
     0,
     'started',
   ]);
-  expect(parseKmsConfig(loadConfigFile(inputPath('config/tilde.toml')), 'test').certDir).toBe(join(homedir(), 'keys'));
+  expect(completedConfig(loadConfigFile(inputPath('config/tilde.toml'))).certDir).toBe(join(homedir(), 'keys'));
 });

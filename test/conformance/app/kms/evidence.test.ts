@@ -13,6 +13,7 @@ import { verifySnpReport } from '../../../../src/attestation/sev-snp/verify.js';
 import { decodeAttestation } from '../../../../src/attestation/wire/decode.js';
 import { createDevPolicy } from '../../../../src/kms/policy/kms-policy.js';
 import { type Admission, admit } from '../../../../src/kms/admission/admit.js';
+import { withLocalSnpMinimum } from '../../../../src/kms/admission/snp-minimum.js';
 import { capture, captureJson, capturePath } from '../../../support/conformance.js';
 import { configOf, createWorkspace } from '../../../support/development-kms.js';
 import { temporaryFolder } from '../../../support/images/small-image.js';
@@ -42,11 +43,16 @@ async function kmsAt(now: number, attestation: object): Promise<KmsServices> {
 
 const trusting = (roots: object): object => ({ insecure_allow_external_trust_anchors: true, root_ca: roots });
 
-async function admitted({ verifier, rules }: KmsServices, evidence: Attestation, vmConfig = ''): Promise<Admission> {
+async function admitted(
+  { verifier, rules, config }: KmsServices,
+  evidence: Attestation,
+  vmConfig = '',
+): Promise<Admission> {
+  const policy = withLocalSnpMinimum(createDevPolicy('any'), config.attestation.sevSnpTcbRequirements);
   return admit(
     { verified: await verifier.verify(evidence), vmConfig, view: 'boot-time', operation: 'app_get_key' },
     // The captures are of running machines, whose keys we lack.
-    { ...rules, authorizer: unguarded(createDevPolicy('any')), insecureKeysWithoutProof: true, clock: () => 0 },
+    { ...rules, authorizer: unguarded(policy), insecureKeysWithoutProof: true, clock: () => 0 },
   );
 }
 

@@ -6,7 +6,9 @@ import { hex } from '../../../../src/lib/encoding/hex.js';
 import { APP_ID, COMPOSE_HASH, gpuEvent, machineWith } from '../../../support/attestation/gpu-machine.js';
 import { everyPlatform } from '../../../support/any-platform.js';
 import { gpuVector } from '../../../support/attestation/gpu-vectors.js';
-import { attestedClient, clock, configOf, createWorkspace, IMAGE } from '../../../support/development-kms.js';
+import { attestedIdentity, clock, configOf, createWorkspace, IMAGE } from '../../../support/development-kms.js';
+import { proofKeyIn } from '../../../support/kms/proofs.js';
+import { TlsClient } from '../../../support/tls-client.js';
 import { portOf } from '../../../support/recorded-kms.js';
 import { createRootedKms } from '../../../support/kms/first-root.js';
 
@@ -26,7 +28,8 @@ beforeAll(async () => {
 afterAll(() => kms.stop(500));
 
 async function ask(machine: EvidenceSource, record: Uint8Array = new Uint8Array()): Promise<Record<string, unknown>> {
-  const client = await attestedClient(portOf(kms), machine);
+  const proofKey = proofKeyIn(workspace, { appId: Buffer.from(APP_ID, 'hex') });
+  const client = new TlsClient(portOf(kms), await attestedIdentity(portOf(kms), machine, proofKey));
   try {
     return (await client.call('GetAppKey', { api_version: 1, gpu_boot_record: hex(record) })).json();
   } finally {

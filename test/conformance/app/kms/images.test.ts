@@ -12,7 +12,9 @@ describe.each(['tdx-lite-attestation.json', 'sev-snp-attestation.json'])('%s', (
   const guest = createFixtureEvidence({ attestation: unhex(attestation), patchReportData: true, seed: SEED, clock });
 
   it('gets a key from a KMS without a list of images', async () => {
-    expect(await getKey(await verifyingKms(), guest)).toHaveProperty('key');
+    // The recording is of a running machine, and no proof of its application exists.
+    const kms = await verifyingKms({}, { insecure_keys_without_proof: true });
+    expect(await getKey(kms, guest)).toHaveProperty('key');
   });
 
   it('gets none with the name of another image', async () => {

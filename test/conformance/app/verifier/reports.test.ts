@@ -8,6 +8,7 @@ import { verify } from '../../../support/cli/machines.js';
 import { capture, captureJson, capturePath, captureText } from '../../../support/conformance.js';
 import { archiveOf, hashOf, serveArchive, temporaryFolder } from '../../../support/images/small-image.js';
 import { startTestVerifier } from '../../../support/verifier/running-verifier.js';
+import { COLLATERAL_WITHOUT_AMD_LISTS } from '../../../support/verifier/verdicts.js';
 
 const AT = 1_798_362_000;
 const CHALLENGE = '5a17c0de'.repeat(8);
@@ -89,7 +90,11 @@ it.each(['no-minimum', 'sealed-by-chip'])(
 );
 
 it("does not call a real SEV-SNP machine valid without AMD's revocation list", async () => {
-  const { post, client } = await startTestVerifier({ clock: () => 1_790_000_000, roots: vendorRoots() });
+  const { post, client } = await startTestVerifier({
+    clock: () => 1_790_000_000,
+    roots: vendorRoots(),
+    collateral: COLLATERAL_WITHOUT_AMD_LISTS,
+  });
   const evidenceText = captureText('images/sev-snp-attestation.json');
   expect((await client.verify({ evidenceText })).summary).toMatch(/^GENUINE, .*revocation not checked/);
   expect((await post('/verify', evidenceText)).json).toMatchObject({
