@@ -20,7 +20,7 @@ export interface ProofRules {
   readonly clock: () => number;
 }
 
-/** What the policy and the rules of epochs have allowed an application. */
+/** The release that the policy and the rules of epochs have allowed an application. */
 export interface Allowed {
   /** 20 bytes, hex. */
   readonly appId: string;

@@ -1,4 +1,4 @@
-// What a KMS demands of a chain's providers beyond loopback, so that no single party decides (spec/chain.md section 3.1).
+// A chain's providers beyond loopback must meet these rules, so that no single party decides (spec/chain.md section 3.1).
 import { isLoopbackUrl } from '../../lib/encoding/loopback.js';
 import { type ChainConfig, isOpenToOthers } from './chain-config.js';
 import { sharedCa } from './shared-ca.js';

@@ -1,6 +1,6 @@
 import type { RemovedSetting } from '../../lib/config/unsupported.js';
 
-/** What the KMS refuses by name. CHANGELOG.md has the same steps. */
+/** The KMS refuses these settings by name. CHANGELOG.md has the same steps. */
 export const REMOVED_KMS_SETTINGS: readonly RemovedSetting[] = [
   { key: 'core.profile', step: 'remove it: every default is the safe one' },
   { key: 'core.accept', step: 'remove it, and the KMS names each setting that you then need' },

@@ -1,4 +1,4 @@
-// What must hold before machines with other settings take over.
+// These conditions must hold before machines with other settings take over.
 import {
   lockoutLines,
   lockouts,

@@ -10,7 +10,7 @@ import { AppraisalError } from '../../../lib/errors/appraisal-error.js';
 import type { ServedApp } from './past-releases.js';
 
 /**
- * What the policy says of a machine's platform. It is `excluded` if the owner has shut that machine out already, and
+ * The policy's answer for a machine's platform. It is `excluded` if the owner has shut that machine out already, and
  * `unnamed` if only the rule for an entry without platforms refuses it.
  */
 export type Standing = 'admitted' | 'excluded' | 'unnamed';

@@ -1,4 +1,4 @@
-// What audit logs show of how each application was served, so that new settings do not lock one out unnoticed.
+// Reads from audit logs how each application was served, so that new settings do not lock one out unnoticed.
 import { join } from 'node:path';
 import { z } from 'zod';
 import type { BootInfo } from '../../../attestation/evidence/boot-info.js';
@@ -46,7 +46,7 @@ export class ServedApp {
     return [...this.#lastByPlace.values()].flatMap((record) => machineSchema.safeParse(record).data ?? []);
   }
 
-  /** What it has got that a booted machine gets only with a proof. */
+  /** Names those of its releases that a booted machine gets only with a proof. */
   get needsProofFor(): string[] {
     const uses = [...this.#epochs.values()];
     const isEarlier = (one: EpochUse): boolean =>

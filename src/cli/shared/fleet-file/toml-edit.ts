@@ -14,7 +14,7 @@ interface Statement {
   readonly text: string;
   /** The header that it stands under, or that it is. */
   readonly table: readonly string[];
-  /** What it sets in that table. */
+  /** The keys that it sets in that table. */
   readonly sets: Readonly<Record<string, unknown>>;
 }
 
