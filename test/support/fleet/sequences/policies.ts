@@ -26,6 +26,9 @@ export interface Policy {
   readonly apps?: Record<string, { readonly composeHashes?: readonly string[] }>;
 }
 
+/** The application whose entry is written by hand, with a mistake. */
+export const HAND_MADE = 'c3'.repeat(20);
+
 export const readPolicy = (path: string): Policy => JSON.parse(readFileSync(path, 'utf8'));
 
 export function writePolicy(path: string, policy: unknown): void {
@@ -173,7 +176,9 @@ export class Policies {
   /** As `send-policy` advises. Its record is the version from which both files descend. */
   #mergeNumbered(): void {
     const [own, served] = [this.master, this.inForce];
-    const [record = ''] = globSync(`${this.own}.sent-*[0-9]`);
+    const [record] = globSync(`${this.own}.sent-*[0-9]`);
+    // Nothing was sent yet, so the service still has its empty file.
+    if (record === undefined) return void this.send(this.own);
     const revision = Math.max(own.revision ?? 0, served.revision ?? 0) + 1;
     const isOlder = (served.revision ?? 0) < (readPolicy(record).revision ?? 0);
     writePolicy(this.own, {

@@ -2,7 +2,7 @@
 import { cpSync, readFileSync, rmSync } from 'node:fs';
 import { resolve } from 'node:path';
 import { SIDES } from './network.js';
-import { readPolicy, writePolicy } from './policies.js';
+import { HAND_MADE, readPolicy, writePolicy } from './policies.js';
 import type { Site } from './site.js';
 
 export interface Finding {
@@ -22,9 +22,6 @@ export interface Errand {
 }
 
 type Remedy = (errand: Errand, finding: Finding) => Promise<unknown> | unknown;
-
-/** The application whose entry was added by hand. */
-export const HAND_MADE = 'c3'.repeat(20);
 
 export const REMEDIES: Readonly<Record<string, Remedy>> = {
   async start({ site, without }, { subject }) {

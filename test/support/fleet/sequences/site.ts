@@ -6,7 +6,7 @@ import { practiceFile, replicaTable } from '../../../../src/cli/dev/practice-fil
 import { createWorkspace, type Workspace } from '../../../../src/cli/dev/workspace.js';
 import { Host } from './host.js';
 import { Network } from './network.js';
-import { Policies, type Policy, type PolicyKind, writePolicy } from './policies.js';
+import { HAND_MADE, Policies, type Policy, type PolicyKind, writePolicy } from './policies.js';
 import { type Ended, runCommand } from './process.js';
 import { readMachines } from '../../../../src/cli/fleet/folder/machines.js';
 import { recordsOf } from '../../../../src/cli/shared/fleet-folder/records.js';
@@ -213,7 +213,9 @@ export class Site {
     const places = files.flatMap((file, at) => [at === 0 ? '--policy' : '--copy', file]);
     const { status, stdout, stderr } = await this.run(['policy', ...command.split(' '), ...places]);
     this.trace.push(`    policy ${command} -> ${status}`);
-    if (status !== 0) throw new Error(`policy ${command} has failed:\n${stdout}${stderr}`);
+    // An edit is written beside a mistake that was made by hand, and ends with status 1.
+    const isWritten = status === 0 || stdout.includes(`mistake in the file: apps.${HAND_MADE}`);
+    if (!isWritten) throw new Error(`policy ${command} has failed:\n${stdout}${stderr}`);
     if (this.kind.policy === 'sent' && files.includes(this.policies.own)) this.policies.deliver();
   }
 }

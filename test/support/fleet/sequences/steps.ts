@@ -8,9 +8,8 @@ import { PUBLIC_ANSWER_MS } from '../../../../src/kms/self/self-authorization.js
 import { ENCLAVE, Enclave } from './enclave.js';
 import { type Side, SIDES } from './network.js';
 import { PINNED, UNPINNED } from './oracle.js';
-import { readPolicy, writePolicy } from './policies.js';
+import { HAND_MADE, readPolicy, writePolicy } from './policies.js';
 import { pursue, type World } from './pursue.js';
-import { HAND_MADE } from './remedies.js';
 import { allowVersion, TEAM } from './team.js';
 
 /** A position among the listed machines, which wraps around. */
