@@ -73,7 +73,7 @@ const POLICY: Readonly<Record<PolicyCode, ServiceCode | null>> = {
 
 /**
  * The part of `error` that the caller sees (spec/api.md section 2.1). Depends on error classes and codes alone.
- * @param showCauses for callers inside the machine: also the causes of internal errors
+ * @param showCauses for callers inside the machine, and administrators: also the causes of internal errors
  */
 export function toWireError(error: unknown, showCauses = false): WireError {
   const code = serviceCode(error);

@@ -75,6 +75,6 @@ export interface HandlerOptions {
   readonly scopes?: ScopeRules;
   /** Status reported by gRPC health (default: serving). */
   readonly serving?: () => boolean | Promise<boolean>;
-  /** Callers also learn the causes of internal errors; for listeners that only the machine itself reaches (default false). */
+  /** Callers also learn the causes of internal errors; for the machine itself and its administrators (default false). */
   readonly showCauses?: boolean;
 }

@@ -59,6 +59,8 @@ export async function openAdminListeners(
     ...served,
     listener: 'admin',
     prpc: ADMIN_MOUNTS,
+    // An administrator of a measured KMS may have no other way to its log.
+    showCauses: true,
     // A browser adds the password it knows to requests of any page.
     browsers: { hosts: [], openPaths: [], hostAdvice: 'open the admin API by an IP address, or as localhost' },
     audit: auditAndCount(auditTo(log), served.releasing, releaseMetrics),

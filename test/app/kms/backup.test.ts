@@ -79,7 +79,7 @@ const io: CommandIo = { readFile: async (path) => readFileSync(path), now: clock
 afterEach(stopAll);
 afterAll(() => [folder, vendor].forEach((path) => rmSync(path, { recursive: true })));
 
-async function start(keys: 'empty' | 'with keys', core: object = {}, rules: object = {}): Promise<Started> {
+async function start(keys: 'empty' | 'with keys', core = {}, rules = {}, now = clock): Promise<Started> {
   const workspace = createWorkspace();
   onTestFinished(() => rmSync(workspace.directory, { recursive: true, force: true }));
   const entry = { composeHashes: [hex(application.composeHash)], allowAnyDevice: true, currentAppEpoch: 1 };
@@ -98,7 +98,7 @@ async function start(keys: 'empty' | 'with keys', core: object = {}, rules: obje
     await store.close();
   }
   const config = configOf(workspace, { backup: policy, expected_root: hex(first.k256.publicKey), ...core });
-  const app = createKmsApp(config, { clock, evidence: machine });
+  const app = createKmsApp(config, { clock: now, evidence: machine });
   stops.push(() => app.stop(500));
   await app.start();
   return { app, workspace, port: portOf(app) };
@@ -240,8 +240,9 @@ describe('an administrator', () => {
   it.each([
     ['by default', { backup: undefined }, {}, 'backups are off'],
     ['of a revoked KMS', {}, { kms: { mrAggregated: [] } }, 'self authorization failed'],
-  ])('gets no backup %s', async (_, core, rules, reason) => {
-    await expect(create(await start('with keys', core, rules))).rejects.toThrow(reason);
+    ['after the collateral has expired, and learns why', {}, {}, 'has expired', () => NOW + 400 * 86_400],
+  ])('gets no backup %s', async (_, core, rules, reason, now = clock) => {
+    await expect(create(await start('with keys', core, rules, now))).rejects.toThrow(reason);
   });
 });
 
