@@ -167,8 +167,10 @@ describe('the four documented codes', () => {
     expect(await ask(machineOf(declared), 'GetKey', { name: 'signing' })).toHaveProperty('key');
   });
 
-  it('INTERNAL_ERROR: an entry of the policy that is malformed names only the field', async () => {
-    const entry = { composeHashes: [other.composeHash.toString('hex'), 'mistyped'] };
+  it.each([
+    ['composeHashes', { composeHashes: ['mistyped'] }],
+    ['entry', { composeHash: [] }],
+  ])('INTERNAL_ERROR: a mistake in the policy is only named as a malformed %s', async (named, entry) => {
     writePolicy({
       apps: {
         [listed.appId.toString('hex')]: { composeHashes: [listed.composeHash.toString('hex')], allowAnyDevice: true },
@@ -176,7 +178,7 @@ describe('the four documented codes', () => {
       },
     });
     expect(await ask(machineOf(other))).toEqual({
-      error: 'App not allowed: the policy has a malformed composeHashes; see the log of the KMS',
+      error: `App not allowed: the policy has a malformed ${named}; see the log of the KMS`,
       code: 'INTERNAL_ERROR',
     });
     expect(await ask(machineOf(listed))).toHaveProperty('key');

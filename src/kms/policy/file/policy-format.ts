@@ -293,9 +293,12 @@ function appEntry(name: string, id: string, value: unknown): AppRules | string {
   return servesLeaked ? `apps.${name}.currentAppEpoch: must be later than leak.appEpoch` : result.data;
 }
 
-/** The known fields that the description of a malformed entry is about. */
+/** The known fields that the description of a malformed entry is about; `entry` if none, as after a misspelt name. */
 export function malformedFields(description: string): readonly string[] {
-  return Object.keys(app.shape).filter((field) => new RegExp(`(^|; )apps\\.\\w+\\.${field}[.:]`).test(description));
+  const fields = Object.keys(app.shape).filter((field) =>
+    new RegExp(`(^|; )apps\\.\\w+\\.${field}[.:]`).test(description),
+  );
+  return fields.length > 0 ? fields : ['entry'];
 }
 
 function usableStatuses(statuses: readonly string[]): readonly string[] | null {

@@ -43,6 +43,8 @@ export function deviceWarnings(path: string, { devices, allowAnyDevice }: Device
   if (devices.includes(SHARED_ENCLAVE_DEVICE_ID)) return [`${path}: ${SHARED_ENCLAVE_DEVICE_WARNING}`];
   if (devices.includes(MASKED_CHIP_DEVICE_ID))
     return [`${path}: lists the device id of an AMD host that hides its chip id, which allows every such host`];
+  if (allowAnyDevice === true && devices.length > 0)
+    return [`${path}: its devices restrict nothing, since allowAnyDevice is true`];
   if (allowAnyDevice !== false || devices.length > 0) return [];
   return [`${path}: denies every device, since it lists none and allowAnyDevice is not true`];
 }

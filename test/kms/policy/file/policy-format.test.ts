@@ -64,6 +64,13 @@ describe('the service and `kms check`', () => {
       'denies every device',
     ],
     [
+      'devices beside allowAnyDevice true',
+      withApp({ allowAnyDevice: true, devices: ['ab'.repeat(32)] }),
+      'allowed',
+      'warning',
+      'restrict nothing',
+    ],
+    [
       'the device id of every AMD host that hides its chip',
       withApp({ allowAnyDevice: true, devices: ['00'.repeat(64)] }),
       'allowed',
