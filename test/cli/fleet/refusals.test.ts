@@ -23,7 +23,7 @@ import { rotateLeakedApp } from '../../../src/cli/fleet/leak/rotate-leaked-app.j
 import { reportStranded, rotateRoot } from '../../../src/cli/fleet/rotation/rotate-root.js';
 import { assertPublished } from '../../../src/cli/fleet/rotation/token-keys.js';
 import { trustRoot } from '../../../src/cli/fleet/state/trusted-roots.js';
-import { deviceAndImageOf } from '../../../src/cli/fleet/state/verify-root.js';
+import { deviceAndImageOf } from '../../../src/cli/fleet/state/device-and-image.js';
 import { readBackup, writeBackup } from '../../../src/kms/backup/backup-file.js';
 import { sealBackup } from '../../../src/kms/backup/seal.js';
 import { MAY_STRAND } from '../../../src/kms/reports/key-history.js';

@@ -14,7 +14,7 @@ import { saveLogOf } from '../logs/saved-logs.js';
 import { measurementsOf } from '../machines/machines.js';
 import { type Administered, answersOnAdminPort, isInFleetFile, onboardUrl, serves } from '../state/replicas.js';
 import type { Run } from '../run.js';
-import { deviceAndImageOf } from '../state/verify-root.js';
+import { deviceAndImageOf } from '../state/device-and-image.js';
 import { usingChain } from '../../chain/plan.js';
 
 export interface NextLists {

@@ -23,7 +23,8 @@ import {
 } from '../../shared/fleet-folder/roots.js';
 import { measurementsOf } from '../machines/machines.js';
 import { refused, type Run } from '../run.js';
-import { verifyRoot } from './verify-root.js';
+import { trustOfFleet } from '../../shared/evidence/trust.js';
+import { verifyRoot } from '../../shared/evidence/verify-root.js';
 
 const MAX_ROOTS = 1000;
 
@@ -68,7 +69,7 @@ export async function trustRoot(
       `a replica shows a root for epoch ${epoch}, but another root has been served as epoch ${epoch}. Check where the replicas' addresses lead`,
     );
   say(`Verifying the evidence of root epoch ${epoch}.`);
-  await verifyRoot(fleet, root, measurements);
+  await verifyRoot(trustOfFleet(fleet), root, measurements);
   await saveRoot(fleet, epoch, root);
   if (verifiedEarlier !== undefined)
     say(

@@ -18,7 +18,8 @@ import { applyFleet, backupFleet, rotateFleet } from '../../../../src/cli/fleet/
 import { fleetFileFindings } from '../../../../src/cli/fleet/judge/fleet-file.js';
 import { returnedValues } from '../../../../src/cli/fleet/machines/returned-values.js';
 import { allowKmsStep } from '../../../../src/cli/fleet/policy/policy-steps.js';
-import { type AttestedRoot, verifyRoot } from '../../../../src/cli/fleet/state/verify-root.js';
+import { trustOfFleet } from '../../../../src/cli/shared/evidence/trust.js';
+import { type AttestedRoot, verifyRoot } from '../../../../src/cli/shared/evidence/verify-root.js';
 import { measureImage } from '../../../../src/cli/image/measure.js';
 import { readSettings } from '../../../../src/cli/shared/project/settings.js';
 import { parseKmsConfig } from '../../../../src/kms/config/kms-config.js';
@@ -238,11 +239,13 @@ it('verifies a root only with its own keys, its measurement, and hardware that t
   const response = await fetch(bootstrap, { method: 'POST', body: '{"domain":"localhost"}' });
   const root = (await response.json()) as AttestedRoot;
   expect(root).toMatchObject({ measurement: own.measurement });
-  await verifyRoot(fleet, root, measurements);
+  const verifyIn = (file: typeof fleet, keys: AttestedRoot, known: readonly string[]) =>
+    verifyRoot(trustOfFleet(file), keys, known);
+  await verifyIn(fleet, root, measurements);
 
   const collateral = `attestation.collateral_file = "${practice.workspace.paths.collateral}"`;
   const production = readFleetFile(writeFleet(`[settings.core]\n${collateral}`));
-  const refused: Parameters<typeof verifyRoot>[] = [
+  const refused: Parameters<typeof verifyIn>[] = [
     [fleet, root, []],
     [fleet, root, [String(other.measurement)]],
     [fleet, { ...root, k256_pubkey: LATER.expectedRoot }, measurements],
@@ -250,12 +253,12 @@ it('verifies a root only with its own keys, its measurement, and hardware that t
     [fleet, { ...root, attestation: '' }, measurements],
     [production, root, measurements],
   ];
-  for (const call of refused) await expect(verifyRoot(...call)).rejects.toMatchObject({ code: 'REFUSED' });
+  for (const call of refused) await expect(verifyIn(...call)).rejects.toMatchObject({ code: 'REFUSED' });
 
   const large = join(practice.directory, 'large.pem');
   writeFileSync(large, ' '.repeat(64 * 1024 + 1));
   const attestation = { ...fleet.config.attestation, rootCa: { ...fleet.config.attestation.rootCa, tdx: large } };
-  await expect(verifyRoot({ ...fleet, config: { ...fleet.config, attestation } }, root, measurements)).rejects.toThrow(
+  await expect(verifyIn({ ...fleet, config: { ...fleet.config, attestation } }, root, measurements)).rejects.toThrow(
     'larger than 65536 bytes',
   );
 });

@@ -1,15 +1,21 @@
 import { mkdtemp, rm } from 'node:fs/promises';
 import { tmpdir } from 'node:os';
 import { join } from 'node:path';
-import { SPLIT_FROM } from '../../attestation/launch/td-hob.js';
-import type { ImageSource } from '../../attestation/launch/tdx-launch.js';
-import { AppraisalError } from '../../lib/errors/appraisal-error.js';
-import { CommandError } from '../../lib/errors/command-error.js';
-import { VerifyInputError } from '../../lib/errors/verify-input-error.js';
-import { type MeasuredImage, measureImage } from '../../verifier/images/fetch-image.js';
-import { HASH_PLACEHOLDER } from '../../verifier/images/image-cache.js';
-import { ImageFolder } from '../../verifier/images/image-folder.js';
-import { WrongFiles } from '../../verifier/images/wrong-files.js';
+import { type ImageRules, NO_KNOWN_IMAGES } from '../../../attestation/appraisal/known-images.js';
+import { SPLIT_FROM } from '../../../attestation/launch/td-hob.js';
+import type { ImageSource } from '../../../attestation/launch/tdx-launch.js';
+import { MAX_JSON_BYTES } from '../../../lib/encoding/file-sizes.js';
+import { hex, readHex } from '../../../lib/encoding/hex.js';
+import { readJson } from '../../../lib/encoding/json.js';
+import { AppraisalError } from '../../../lib/errors/appraisal-error.js';
+import { CommandError } from '../../../lib/errors/command-error.js';
+import { VerifyInputError } from '../../../lib/errors/verify-input-error.js';
+import { type MeasuredImage, measureImage } from '../../../verifier/images/fetch-image.js';
+import { HASH_PLACEHOLDER } from '../../../verifier/images/image-cache.js';
+import { ImageFolder } from '../../../verifier/images/image-folder.js';
+import { IMAGES_FORMAT } from '../../../verifier/images/known-images-file.js';
+import { WrongFiles } from '../../../verifier/images/wrong-files.js';
+import { type CommandIo, readContent, readInput, readOption } from '../../command-io.js';
 
 /** The OS image that evidence is expected to be of. */
 export interface OsImage {
@@ -67,4 +73,42 @@ async function download(url: string, osImageHash: string, memorySize: number): P
   } finally {
     await rm(directory, { recursive: true, force: true });
   }
+}
+
+/** Reference values for OS images, by the names they have in the configuration of a KMS. */
+export interface ImageOptions {
+  /** File as `core.image.known_measurements`. */
+  readonly knownMeasurements?: string | null;
+  /** Hex as `core.image.gcp_pcr0`; none for Google's firmware. */
+  readonly gcpPcr0?: readonly string[];
+  /** Where images are, as `core.image.download_url`. */
+  readonly imageUrl?: string | null;
+}
+
+/** @throws VerifyInputError */
+export async function imagesOf(
+  { knownMeasurements: path = null, gcpPcr0 = [] }: ImageOptions,
+  files: ImageRules['files'],
+  io: CommandIo,
+): Promise<ImageRules> {
+  const { parts, problems } = IMAGES_FORMAT.understand(
+    path === null ? {} : parseJson(await readInput(path, io, MAX_JSON_BYTES), path),
+  );
+  if (problems.length > 0) throw new VerifyInputError('INPUT_UNREADABLE', `${path}: ${problems.join('; ')}`);
+  const firmware = gcpPcr0.map((pcr) => hex(readOption('--gcp-pcr0', () => readHex(pcr.replaceAll(/\s/g, ''), 32))));
+  return {
+    ...NO_KNOWN_IMAGES,
+    files,
+    known: {
+      launchMeasurements(hash) {
+        const known = parts.images?.get(hash) ?? [];
+        return typeof known === 'string' ? [] : known;
+      },
+    },
+    ...(firmware.length === 0 ? {} : { gcpFirmware: firmware }),
+  };
+}
+
+function parseJson(file: Uint8Array, path: string): unknown {
+  return readContent(path, () => readJson(file));
 }

@@ -1,0 +1,21 @@
+// Reads the evidence of a replica on the workstation, with the trust settings of the fleet's own KMSs.
+import { judgeAnswer } from '../../../attestation/verdict/judge-answer.js';
+import { hex } from '../../../lib/encoding/hex.js';
+import { messageChain } from '../../../lib/errors/base.js';
+import { CommandError } from '../../../lib/errors/command-error.js';
+import { trustOfFleet, verdictOptionsOf } from '../../shared/evidence/trust.js';
+import type { FleetFile } from '../../shared/fleet-file/fleet-file.js';
+
+/** Finds the device and the OS image in a KMS's evidence. @throws CommandError REFUSED */
+export async function deviceAndImageOf(
+  fleet: FleetFile,
+  evidence: Uint8Array,
+): Promise<Record<'device' | 'osImage', string>> {
+  const { verdict, confirmed } = await judgeAnswer(evidence, await verdictOptionsOf(trustOfFleet(fleet)));
+  if (!confirmed?.appInfo)
+    throw new CommandError(
+      'REFUSED',
+      `the evidence of a replica could not be verified, so its device is not known: ${messageChain(verdict.refusal)}`,
+    );
+  return { device: hex(confirmed.appInfo.deviceId), osImage: hex(confirmed.appInfo.osImageHash) };
+}
