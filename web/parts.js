@@ -21,15 +21,57 @@ export function showWords(id, parts) {
     element(id).replaceChildren(...spans.flatMap((span) => [' ', span]).slice(1));
 }
 
-/** Rows of a `dl.values`. */
+/** The last digits, as `dstack verify` shows them: all P-256 public keys begin alike. */
+export const caKeyEnd = (hex) => hex.slice(-16);
+
+/** @param {readonly (readonly string[])[]} values a name and a value for each row of a `dl.values`; names may repeat */
 export function showValues(id, values) {
-  const rows = Object.entries(values).map(([name, value]) => {
+  const rows = values.map(([name, value]) => {
     const row = document.createElement('div');
     row.appendChild(document.createElement('dt')).textContent = name;
     row.appendChild(document.createElement('dd')).appendChild(document.createElement('code')).textContent = value;
     return row;
   });
   element(id).replaceChildren(...rows);
+}
+
+/**
+ * Calls the page's own service, and never rejects. Unless `isOk`, `problem` says what went wrong. `response` is null
+ * where nothing has answered.
+ * @param {string} path
+ * @param {object} [message] is sent by POST
+ */
+export async function ask(path, message) {
+  const request =
+    message === undefined
+      ? { signal: AbortSignal.timeout(30_000) }
+      : { method: 'POST', headers: { 'Content-Type': 'application/json' }, body: JSON.stringify(message) };
+  let response, text;
+  try {
+    response = await fetch(path, request);
+    text = await response.text();
+  } catch {
+    const problem = 'Nothing answers. Is the service running, and are you still connected to its network?';
+    return { isOk: false, response: null, text: '', json: null, problem };
+  }
+  const json = objectIn(text);
+  const isOk = response.ok && json !== null;
+  const stranger = `Something other than the service has answered, with status ${response.status}. It may be a proxy.`;
+  return { isOk, response, text, json, problem: typeof json?.error === 'string' ? json.error : stranger };
+}
+
+function objectIn(text) {
+  try {
+    const json = JSON.parse(text);
+    return typeof json === 'object' ? json : null;
+  } catch {
+    return null;
+  }
+}
+
+/** Runs `look` now, and three seconds after each run has ended. */
+export function watch(look) {
+  void look().finally(() => setTimeout(() => watch(look), 3000));
 }
 
 /** `data-copy` of a button is the id of what it copies. */

@@ -82,13 +82,8 @@ async function handshake(target: RaTlsTarget): Promise<TLSSocket> {
 function connectionError(host: string, port: number, cause: unknown): KmsClientError {
   const code = isError(cause) && 'code' in cause && typeof cause.code === 'string' ? cause.code : '';
   const refused = /CERT|UNABLE_TO_|INVALID_CA|PATH_LENGTH|HOSTNAME_MISMATCH|INVALID_PURPOSE|CRL/.test(code);
-  const isCleartext = /WRONG_VERSION_NUMBER|PACKET_LENGTH_TOO_LONG/.test(code);
-  const why = isCleartext ? ': it speaks no TLS, like a KMS that waits in Onboard mode' : '';
-  return new KmsClientError(
-    refused ? 'KMS_NOT_TRUSTED' : 'KMS_UNREACHABLE',
-    `cannot connect to ${host}:${port}${why}`,
-    {
-      cause,
-    },
-  );
+  const failure = `cannot connect to ${host}:${port}`;
+  if (/WRONG_VERSION_NUMBER|PACKET_LENGTH_TOO_LONG/.test(code))
+    return new KmsClientError('KMS_UNREACHABLE', `${failure}: it speaks no TLS, like a KMS that waits in Onboard mode`);
+  return new KmsClientError(refused ? 'KMS_NOT_TRUSTED' : 'KMS_UNREACHABLE', failure, { cause });
 }

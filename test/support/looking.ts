@@ -6,12 +6,9 @@ import type { Page } from './chromium.js';
 
 const axe = readFileSync(createRequire(import.meta.url).resolve('axe-core/axe.min.js'), 'utf8');
 
-/** Waits until the page shows `text`. */
+/** Waits until the page shows `text`. After a minute it fails with what the page shows instead. */
 export async function shows(page: Page, text: string): Promise<void> {
-  await page.evaluate(`new Promise((resolve) => {
-    const look = () => (document.body.innerText.includes(${JSON.stringify(text)}) ? resolve() : setTimeout(look, 50));
-    look();
-  })`);
+  await expect.poll(() => page.evaluate('document.body.innerText'), { timeout: 60_000 }).toContain(text);
 }
 
 export const text = (page: Page, id: string): Promise<string> =>

@@ -1,14 +1,16 @@
 import { mkdirSync, readFileSync, writeFileSync } from 'node:fs';
 import { join } from 'node:path';
 import { expect, test } from 'vitest';
+import { valueAt } from '../../src/lib/config/merge.js';
 import { sha256 } from '../../src/lib/crypto/sha256.js';
 import { hex } from '../../src/lib/encoding/hex.js';
+import { agentConfig, createWorkspace } from '../../src/cli/dev/workspace.js';
 import { needChromium, withPage } from '../support/chromium.js';
 import { cleanups } from '../support/cleanups.js';
 import { PLATFORMS, startMachine } from '../support/cli/machines.js';
 import { copied, expectAccessible, navigate, shows, text } from '../support/looking.js';
 import { startFakeServer } from '../support/http-fake.js';
-import { agentDirectory, call, type RunningAgent, startAgent } from '../support/running-agent.js';
+import { agentDirectory, call, onSocket, type RunningAgent, startAgent } from '../support/running-agent.js';
 import { runShown } from '../support/shown-command.js';
 
 function pageOf({ listeners }: RunningAgent): string {
@@ -99,5 +101,30 @@ test('it hides what the compose file hides, and then offers no command that woul
     await shows(page, 'it cannot prove what runs here');
     expect(await page.evaluate('document.body.innerText')).not.toContain('dstack verify');
     await expectAccessible(page, 'agent-private');
+  });
+}, 180_000);
+
+test("under `dstack dev`, it shows every event in order, a headline, and no other project's containers", async (context) => {
+  needChromium(context);
+  const folder = agentDirectory().path;
+  const engineSocket = join(folder, 'docker.sock');
+  const engine = await startFakeServer(engineSocket);
+  cleanups.push(() => engine.close());
+  // Like Docker, it lists only the containers that have the label of a filter.
+  engine.respond = ({ url = '' }, response) =>
+    void response.end(JSON.stringify(url.includes('label') ? [] : CONTAINERS));
+  const ofDev = agentConfig(createWorkspace(join(folder, 'dev'), { kms: 1, agent: 2 }, Date.now() / 1000));
+  const simulator = { compose_project: valueAt(ofDev, 'default.core.simulator.compose_project') };
+  const compose = { name: '', public_logs: true };
+  const agent = await startAgent({ compose }, { default: { core: { simulator } } }, { engineSocket });
+  const events = ['config-loaded', 'config-loaded', 'config-loaded', '2024'].map((name, at) => [name, `0${at}`]);
+  for (const [event, payload] of events) await onSocket(agent, '/EmitEvent', { event, payload });
+  await withPage(pageOf(agent), join(folder, 'browser'), async (page) => {
+    await shows(page, 'An application without a name');
+    const rows =
+      "[...document.querySelectorAll('#events div')].map((row) => [...row.children].map((it) => it.textContent))";
+    expect((await page.evaluate<string[][]>(rows)).slice(-4)).toEqual(events);
+    expect(await page.evaluate('document.body.innerText')).not.toContain('app-web-1');
+    expect((await fetch(`${pageOf(agent)}/logs/app-web-1`)).status).toBe(404);
   });
 }, 180_000);

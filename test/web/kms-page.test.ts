@@ -1,5 +1,4 @@
-import { mkdtempSync, writeFileSync } from 'node:fs';
-import { tmpdir } from 'node:os';
+import { writeFileSync } from 'node:fs';
 import { join } from 'node:path';
 import { afterEach, expect, test } from 'vitest';
 import { Agent, request } from 'undici';
@@ -7,11 +6,15 @@ import { createKmsApp, type KmsApp } from '../../src/app/kms/kms.js';
 import { developmentRoots } from '../../src/simulator/roots.js';
 import { needChromium, withPage } from '../support/chromium.js';
 import { clock, configOf, createWorkspace, machineOf, SEED, testApp } from '../support/development-kms.js';
+import { Replica, stopAll } from '../support/kms/replica.js';
 import { expectAccessible, shows, text } from '../support/looking.js';
 import { portOf } from '../support/recorded-kms.js';
 
 let kms: KmsApp | null = null;
-afterEach(() => kms?.stop(500));
+afterEach(async () => {
+  await kms?.stop(500);
+  await stopAll();
+});
 
 const ONBOARD = { address: '127.0.0.1', port: 0, auto_bootstrap_domain: 'localhost' };
 
@@ -21,12 +24,28 @@ async function startKms(): Promise<KmsApp> {
   return kms;
 }
 
-test('the page of a KMS that serves', async (context) => {
+test('the page says which KMS it is, and follows its readiness', async (context) => {
   needChromium(context);
-  const url = `https://127.0.0.1:${portOf(await startKms())}/`;
-  await withPage(url, join(mkdtempSync(join(tmpdir(), 'kms-page-')), 'browser'), async (page) => {
-    await shows(page, 'This is a dstack KMS (simulated hardware)');
+  const replica = await Replica.bootstrap([], { site_name: '<b>Berlin</b>' });
+  const first = await replica.newest();
+  await withPage(replica.url, replica.path('browser'), async (page) => {
+    await shows(page, 'This KMS is ready (simulated hardware)');
+    expect(await text(page, 'site')).toBe('<b>Berlin</b>');
+    expect(await text(page, 'roots')).toBe(
+      `Root public key\n${first.k256_pubkey}\nCA key\nends in ${first.ca_pubkey.slice(-16)}`,
+    );
+    const second = await replica.rotate();
+    await shows(page, `Root public key, root epoch 1 (current)\n${second.k256_pubkey}`);
+    expect(await text(page, 'roots')).toContain(`root epoch 0\n${first.k256_pubkey}`);
+
+    replica.policy = JSON.stringify({ ...JSON.parse(replica.policy), kms: {} });
+    await shows(page, 'This KMS is not ready (simulated hardware)');
+    expect(await text(page, 'problem-values')).toContain('policy: failed');
     await expectAccessible(page, 'kms-simulated');
+
+    await replica.stop();
+    await shows(page, 'It is not known whether this KMS is ready');
+    expect(await page.evaluate('document.body.innerText')).not.toContain(first.k256_pubkey);
   });
 }, 180_000);
 
@@ -45,7 +64,8 @@ test('the page of a KMS on hardware', async (context) => {
   kms = createKmsApp(config, { clock, evidence: machineOf(testApp('the KMS')), roots: developmentRoots(SEED) });
   await kms.start();
   await withPage(`https://127.0.0.1:${portOf(kms)}/`, join(workspace.directory, 'browser'), async (page) => {
-    expect(await text(page, 'headline')).toBe('This is a dstack KMS, and it is up');
+    await shows(page, 'Root public key');
+    expect(await text(page, 'headline')).toBe('This KMS is ready');
     await expectAccessible(page, 'kms');
   });
 }, 180_000);
@@ -59,7 +79,7 @@ test('a KMS that serves says so to a browser, and to one that forgot https', asy
   };
   expect(await get('/')).toMatch(/^200 [^]*This is a dstack KMS/);
   expect(await get('/favicon.ico')).toMatch(/^200 <svg/);
-  expect(await get('/status.json')).toMatch(/^404/);
+  expect(await get('/status.json')).not.toContain('detail');
   await dispatcher.close();
   const plain = await fetch(`http://127.0.0.1:${portOf(served)}/`);
   expect(`${plain.status} ${await plain.text()}`).toMatch(/^400 This address speaks HTTPS only/);

@@ -75,11 +75,11 @@ test('a KMS is set up in a browser: refused, registered, with a reload after eve
     await withPage(url, join(directory, 'second'), async (other) => {
       await shows(other, root);
       await click(page, 'finish');
-      await shows(page, 'The KMS is up');
-      await shows(other, 'The KMS is up');
+      await shows(page, 'The KMS has started');
+      await shows(other, 'The KMS has started');
     });
     expect(await text(page, 'address')).toBe(`https://kms.example.com:${new URL(url).port}`);
-    expect(await text(page, 'headline')).toBe('The KMS is up (simulated hardware)');
+    expect(await text(page, 'headline')).toBe('The KMS has started (simulated hardware)');
     await expectAccessible(page, 'onboard-4-up');
     await reload(page);
     await shows(page, 'This address speaks HTTPS only');
@@ -88,7 +88,7 @@ test('a KMS is set up in a browser: refused, registered, with a reload after eve
 
 test('a KMS joins another in a browser', async (context) => {
   needChromium(context);
-  const [source, replica] = [await startSource({ identity: { trust_domain: 'a.example' } }), await start()];
+  const [source, replica] = [await startSource(), await start()];
   await withPage(`http://127.0.0.1:${replica.port}/`, join(replica.workspace.directory, 'browser'), async (page) => {
     await shows(page, 'Your policy knows this machine');
     await expectAccessible(page, 'join-1');
@@ -102,10 +102,9 @@ test('a KMS joins another in a browser', async (context) => {
     await shows(page, 'Keep what identifies them');
     expect(await text(page, 'k256_pubkey')).toBe(source.root);
     expect(await text(page, 'keep')).not.toContain('Measurement');
-    await shows(page, `other values on this KMS than on ${source.url}: core.identity.trust_domain`);
     await expectAccessible(page, 'join-2-taken');
     await click(page, 'finish');
-    await shows(page, 'The KMS is up');
+    await shows(page, 'The KMS has started');
   });
 }, 180_000);
 

@@ -1,4 +1,4 @@
-import { element, shellWord, show, showValues, showWords } from './parts.js';
+import { ask, caKeyEnd, element, shellWord, show, showValues, showWords } from './parts.js';
 
 const NAMES = {
   app_id: 'Application',
@@ -38,11 +38,12 @@ const KEY_PROVIDERS = {
 const HASH_OF_NOTHING = 'e3b0c44298fc1c149afbf4c8996fb92427ae41e4649b934ca495991b7852b855';
 
 async function start() {
-  const answer = await fetch('/status.json');
-  const { key_provider, ...status } = await answer.json();
-  if (!answer.ok) throw new Error(status.error);
-  document.title = status.app_name;
-  show('headline', status.app_name);
+  const { isOk, json, problem } = await ask('/status.json');
+  if (!isOk) throw new Error(problem);
+  const { key_provider, ...status } = json;
+  const name = status.app_name.trim() || 'An application without a name';
+  document.title = name;
+  show('headline', name);
   show('reason', sentences(status).join(' '));
   element('verdict').className = `verdict ${status.development ? 'unproven' : ''}`;
   showCommand(status);
@@ -87,17 +88,20 @@ function showCompose(json) {
 
 function showIdentity(status) {
   const known = Object.entries(NAMES).filter(([name]) => !['', HASH_OF_NOTHING].includes(status[name]));
-  const values = Object.fromEntries(known.map(([name, title]) => [title, status[name]]));
+  const values = known.map(([name, title]) => [title, status[name]]);
   const end = status.certificate_end;
   const date =
     end === null ? 'none yet' : `valid until ${new Date(end * 1000).toISOString().slice(0, 16).replace('T', ' ')} UTC`;
-  showValues('values', { ...values, Certificate: date });
+  showValues('values', [...values, ['Certificate', date]]);
   element('private').hidden = status.shows_measurements;
 }
 
 function showContainers({ containers, shows_logs }) {
   element('containers').hidden = containers.length === 0;
-  showValues('container-values', Object.fromEntries(containers.map(({ name, status }) => [name, status])));
+  showValues(
+    'container-values',
+    containers.map(({ name, status }) => [name, status]),
+  );
   for (const row of element('container-values').children) {
     const name = row.firstChild.textContent;
     row.firstChild.append(' ', badgeOf(containers.find((container) => container.name === name)));
@@ -135,7 +139,7 @@ function showSystem(system) {
     'Load (1, 5, 15 minutes)': load.map((value) => value.toFixed(2)).join(', '),
     'Running for': duration(uptime),
   };
-  showValues('system-values', values);
+  showValues('system-values', Object.entries(values));
 }
 
 const usage = ({ used, total }) => `${size(used)} of ${size(total)}`;
@@ -171,15 +175,17 @@ function readableProvider(json) {
   if (json === '') return '';
   const { name, id } = JSON.parse(json);
   const [provider, what] = KEY_PROVIDERS[name] ?? [name, 'its id'];
-  // The last digits, as `dstack verify` shows them: all P-256 public keys begin alike.
-  return id === '' ? provider : `${provider}; ${what} ends in ${id.slice(-16)}`;
+  return id === '' ? provider : `${provider}; ${what} ends in ${caKeyEnd(id)}`;
 }
 
 /** Events of the firmware have no name. */
 function showEvents(events) {
   const named = events.filter(({ event }) => event !== '');
   element('log').hidden = named.length === 0;
-  showValues('events', Object.fromEntries(named.map(({ event, event_payload }) => [event, readable(event_payload)])));
+  showValues(
+    'events',
+    named.map(({ event, event_payload }) => [event, readable(event_payload)]),
+  );
 }
 
 /** Text where the payload is text, otherwise hex. */

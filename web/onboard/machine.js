@@ -27,7 +27,7 @@ export function showMachine(status) {
   for (const name of VALUES) show(name, machine[name] || 'none');
   show('about-machine', reason === '' || refusedValue() !== undefined ? '' : `The policy says: ${reason}`);
   const more = Object.entries(machine).filter(([name, value]) => !VALUES.includes(name) && value.length > 0);
-  showValues('more', Object.fromEntries(more));
+  showValues('more', more);
   compare();
 }
 
@@ -38,11 +38,8 @@ function refusedValue() {
 
 /** Marks each value that the operator has computed too, and offers the policy entry when both are the same. */
 function compare() {
-  const computed = new Set(
-    element('computed')
-      .value.toLowerCase()
-      .match(/[0-9a-f]{64}/g),
-  );
+  const pasted = element('computed').value.trim().toLowerCase();
+  const computed = new Set(pasted.match(/(?<![0-9a-f])[0-9a-f]{64}(?![0-9a-f])/g));
   const isSame = (name) => computed.has(machine[name]);
   for (const name of VALUES) {
     const note = element(`about-${name}`);
@@ -50,16 +47,24 @@ function compare() {
     show(note.id, isSame(name) ? '✓ As you computed' : name === refusedValue() ? 'Not in your policy' : '');
   }
   const isExpected = isSame('mr_aggregated') && isSame('os_image_hash');
-  show('comparison', computed.size === 0 ? '' : comparison(isSame));
+  show('comparison', pasted === '' ? '' : comparison(computed));
   element('register').hidden = !isExpected || registration.state === 'allowed';
   if (isExpected) showEntry();
 }
 
-function comparison(isSame) {
-  if (!isSame('mr_aggregated'))
-    return 'The measurement is another one. Find out why before you register anything, and remove whatever else was registered for this KMS.';
-  if (!isSame('os_image_hash')) return 'The measurement is the same. Paste the hash of the image too.';
-  return 'This is the machine you expect.';
+/** Only a hash that the machine does not have is a reason for alarm. */
+function comparison(computed) {
+  if (computed.size === 0)
+    return 'This holds no hash. The measurement and the hash of the image have 64 hex digits each.';
+  const [hasMeasurement, hasImage] = [computed.has(machine.mr_aggregated), computed.has(machine.os_image_hash)];
+  if (hasMeasurement && hasImage) return 'This is the machine you expect.';
+  const own = Object.values(machine);
+  if ([...computed].some((hash) => !own.includes(hash)))
+    return `The ${hasMeasurement ? 'image' : 'measurement'} is another one. Find out why before you register anything, and remove whatever else was registered for this KMS.`;
+  if (hasMeasurement) return 'The measurement is the same. Paste the hash of the image too.';
+  return hasImage
+    ? 'The image is the same. Paste the measurement too.'
+    : 'Paste the measurement and the hash of the image.';
 }
 
 function showEntry() {

@@ -1,32 +1,25 @@
 import { showRestoring, showVerifying } from './commands.js';
 import { showMachine } from './machine.js';
-import { element, shellWord, show } from './parts.js';
+import { ask, element, shellWord, show, watch } from './parts.js';
 
-/** Milliseconds between questions to the KMS: it alone knows how far it is. */
-const AGAIN = 3000;
+/** The places of errors. Each is about the state in which it happened. */
+const ERRORS = ['refused', 'not-joined', 'not-finished'];
 
-/** The last answer of the KMS, and its text. */
+/** The last answer of Onboard, and its text while the page shows it. */
 let status = null;
 let shownText = '';
 let openIds = '';
-let isFinishing = false;
-
-async function watch() {
-  await look();
-  if (element('up').hidden) setTimeout(() => void watch(), AGAIN);
-}
+/** The id of the button whose call is under way. `finish` stays until Onboard has gone. */
+let pressed = null;
 
 async function look() {
-  const answer = await fetch('/status.json').catch(() => null);
-  if (answer === null) return showSilence();
-  // Only a KMS that has started answers so: it refuses plain HTTP.
-  if (answer.status === 400) return showServing('The KMS is up', 'Setup is over. You can close this page.');
-  const text = await answer.text();
-  if (text === shownText) return;
-  shownText = text;
-  if (!answer.ok) return say('Refused', JSON.parse(text).error, 'refused');
-  status = JSON.parse(text);
-  showStatus();
+  const { isOk, response, text, json, problem } = await ask('/status.json');
+  if (isOk) return text === shownText ? undefined : showStatus(json, text);
+  shownText = '';
+  // A KMS that has started refuses plain HTTP, and names its newest root.
+  const servedRoot = response?.headers.get('Dstack-Root') ?? null;
+  if (servedRoot !== null) showStarted(servedRoot);
+  else showUnknown(response === null, problem);
 }
 
 function say(headline, reason, state = '') {
@@ -37,22 +30,42 @@ function say(headline, reason, state = '') {
   show('reason', reason);
 }
 
-function showStatus() {
-  const { site_name, no_new_root, kms_port, keys } = status;
-  if (site_name !== '') show('site', site_name);
-  if (kms_port !== null) show('port', `on port ${kms_port}`);
-  if (no_new_root !== null) show('refused', no_new_root);
-  element('make').disabled = no_new_root !== null || keys !== null;
-  element('take').disabled = keys !== null;
+function showStatus(answer, text) {
+  // Onboard has gone and come back, so the KMS has not started.
+  if (pressed === 'finish' && shownText === '') pressed = null;
+  [status, shownText] = [answer, text];
+  const { site_name, no_new_root, kms_port, keys, warnings } = status;
+  show('site', site_name || 'dstack KMS');
+  show('port', kms_port === null ? 'on the same port' : `on port ${kms_port}`);
+  for (const id of ERRORS) show(id, '');
+  show('no-new-root', keys === null ? (no_new_root ?? '') : '');
+  show('warnings', warnings.map((warning) => `Warning: ${warning}.`).join(' '));
+  element('same-seed').hidden = !status.simulated;
+  element('add-pin').hidden = no_new_root !== null;
+  enableButtons();
   showMachine(status);
   showRestoring(status);
   showVerifying(status);
-  if (keys !== null) showKeys(keys);
-  element('steps').hidden = false;
-  if (isFinishing) return;
+  showKeys(keys);
+  showParts('setup');
+  if (pressed === 'finish') return;
   const [ids, reason] = currentSteps(status);
   say('Set up this KMS', reason);
   openSteps(ids);
+}
+
+function enableButtons() {
+  const { no_new_root, keys } = status;
+  element('make').disabled = pressed !== null || keys !== null || no_new_root !== null;
+  element('take').disabled = pressed !== null || keys !== null;
+  element('finish').disabled = pressed !== null || keys === null;
+}
+
+/** @param {'setup' | 'ended' | 'nothing'} stage */
+function showParts(stage) {
+  element('steps').hidden = stage === 'nothing';
+  for (const id of ['up', 'after-start']) element(id).hidden = stage !== 'ended';
+  for (const id of ['machine', 'choice', 'switch', 'before-start']) element(id).hidden = stage !== 'setup';
 }
 
 function currentSteps({ keys, machine, no_new_root, registration, backup_threshold }) {
@@ -83,35 +96,51 @@ function openSteps(ids) {
   if (hadFocus) steps[next].querySelector('summary').focus();
 }
 
-function showKeys({ attestation, ...keys }) {
-  show('k256_pubkey', keys.k256_pubkey);
+function showKeys(keys) {
+  element('keep').hidden = keys === null;
+  show('k256_pubkey', keys?.k256_pubkey ?? '');
   // Keys of another KMS come without its attestation.
-  for (const part of document.querySelectorAll('.made-here')) part.hidden = attestation === undefined;
-  if (attestation === undefined) return;
+  const isMadeHere = keys?.attestation !== undefined;
+  for (const part of document.querySelectorAll('.made-here')) part.hidden = !isMadeHere;
+  if (!isMadeHere) return;
   for (const name of ['ca_pubkey', 'measurement', 'ca_fingerprint']) show(name, keys[name]);
-  const all = `${JSON.stringify(status.keys, null, 2)}\n`;
+  const all = `${JSON.stringify(keys, null, 2)}\n`;
   element('download').href = URL.createObjectURL(new Blob([all], { type: 'application/json' }));
 }
 
-function showSilence() {
-  shownText = '';
-  if (!isFinishing)
-    return say('No answer', 'Is the KMS running, and are you still connected to its network?', 'refused');
-  if (status.kms_port === null)
-    return say('Starting the KMS …', 'If this takes longer than a minute, its log says why.');
-  showServing('Setup is over', 'The KMS starts on another port, which this page cannot ask.');
+function showStarted(servedRoot) {
+  const shownRoot = status?.keys?.k256_pubkey;
+  if (servedRoot === shownRoot)
+    return showEnd('The KMS has started', 'It names the root below. This page cannot ask whether it is ready.');
+  if (shownRoot === undefined)
+    return showEnd('A KMS has started on this port', 'This page has not seen where its root keys came from.');
+  showParts('nothing');
+  const reason = `The KMS that now answers on this port names another root than the one that was set up here, which was ${shownRoot}.`;
+  say('Another KMS answers here', reason, 'refused');
 }
 
-function showServing(headline, reason) {
-  const name = status?.keys?.domain ?? nameIn(location.host);
+function showUnknown(isSilent, problem) {
+  if (pressed !== 'finish') {
+    showParts('nothing');
+    return say('No answer from Onboard', problem, 'refused');
+  }
+  const reason =
+    isSilent && status.kms_port !== null
+      ? 'The KMS has another port, which this page cannot ask.'
+      : `${problem} If this takes longer than a minute, the log of the KMS says why.`;
+  showEnd('It is not known whether the KMS has started', reason);
+}
+
+function showEnd(headline, reason) {
+  const name = status?.keys?.domain || nameIn(location.host);
   const port = status?.kms_port ?? (location.port || 80);
   const origin = `https://${name.includes(':') ? `[${name}]` : name}:${port}`;
   say(headline, reason);
   show('address', origin);
-  show('commands', ['health', 'prpc/GetMeta'].map((path) => `curl -k ${shellWord(`${origin}/${path}`)}`).join('\n'));
-  for (const id of ['up', 'after-start']) element(id).hidden = false;
-  for (const id of ['machine', 'choice', 'switch', 'before-start']) element(id).hidden = true;
-  element('keep').classList.add('done');
+  element('address').href = origin;
+  show('commands', `curl -k --fail-with-body ${shellWord(`${origin}/ready`)}`);
+  showParts('ended');
+  element('keep').hidden = !status?.keys;
 }
 
 /** `https://kms.example.com:8000/` and `kms.example.com:8000` both mean the name. */
@@ -120,56 +149,45 @@ function nameIn(text) {
   return address?.[1] ?? address?.[2] ?? text.trim();
 }
 
-async function call(method, message) {
-  const headers = { 'Content-Type': 'application/json' };
-  const body = JSON.stringify(message);
-  const answer = await fetch(`/prpc/Onboard.${method}?json`, { method: 'POST', headers, body });
-  if (!answer.ok) throw new Error((await answer.json()).error);
-  return answer;
+/** Shows `label` on the button during the call, and a failure in `errorId`. */
+async function call(button, label, errorId, method, message) {
+  const usual = element(button).textContent;
+  pressed = button;
+  enableButtons();
+  show(errorId, '');
+  show(button, label);
+  const { response, problem } = await ask(`/prpc/Onboard.${method}?json`, message);
+  show(button, usual);
+  if (response?.ok && button === 'finish') return say('Starting the KMS …', 'It opens its port anew, with HTTPS.');
+  pressed = null;
+  // This comes first, because a new state clears all errors.
+  await look();
+  enableButtons();
+  if (!response?.ok) show(errorId, `The last attempt failed: ${problem}`);
 }
+
+/** Leaves only the name in that field, so that the operator sees what is used. */
+const takeName = (id) => (element(id).value = nameIn(element(id).value));
 
 element('bootstrap').addEventListener('submit', async (event) => {
   event.preventDefault();
-  const domain = nameIn(element('domain').value);
-  element('domain').value = domain;
-  element('make').disabled = true;
-  show('refused', '');
-  show('make', 'Making root keys …');
-  await call('Bootstrap', { domain }).catch((error) => show('refused', error.message));
-  show('make', 'Make root keys');
-  element('make').disabled = false;
-  await look();
+  await call('make', 'Making root keys …', 'refused', 'Bootstrap', { domain: takeName('domain') });
 });
 
 element('join').addEventListener('submit', async (event) => {
   event.preventDefault();
-  const [source_url, expected_k256_pubkey] = ['source', 'expected'].map((id) => element(id).value.trim());
-  element('take').disabled = true;
-  show('not-joined', '');
-  show('take', 'Joining …');
-  const message = { source_url, expected_k256_pubkey, domain: nameIn(element('own-name').value) };
-  await call('Onboard', message)
-    .then((answer) => answer.json())
-    // Beside the button that starts the KMS.
-    .then(({ warnings = [] }) => show('not-finished', warnings.map((text) => `Warning: ${text}.`).join(' ')))
-    .catch((error) => show('not-joined', error.message));
-  show('take', 'Join');
-  element('take').disabled = false;
-  await look();
+  // Onboard takes an empty value for any root.
+  const root = /^(?:0x)?(0[23][0-9a-f]{64})$/i.exec(element('expected').value.trim())?.[1];
+  if (root === undefined) return show('not-joined', 'A root public key has 66 hex digits, and begins with 02 or 03.');
+  const message = {
+    source_url: element('source').value.trim(),
+    expected_k256_pubkey: root,
+    domain: takeName('own-name'),
+  };
+  await call('take', 'Joining …', 'not-joined', 'Onboard', message);
 });
 
-element('finish').addEventListener('click', async () => {
-  isFinishing = true;
-  element('finish').disabled = true;
-  show('not-finished', '');
-  say('Starting the KMS …', 'It opens its port anew, with HTTPS.');
-  await call('Finish', {}).catch((error) => {
-    isFinishing = false;
-    shownText = '';
-    element('finish').disabled = false;
-    show('not-finished', error.message);
-  });
-});
+element('finish').addEventListener('click', () => call('finish', 'Starting …', 'not-finished', 'Finish', {}));
 
 for (const id of ['domain', 'own-name']) element(id).value = nameIn(location.host);
-void watch();
+watch(look);

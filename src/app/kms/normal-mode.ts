@@ -37,7 +37,9 @@ import { auditTo } from '../../http/call-log.js';
 import { KMS_MOUNTS, READ_ONLY_MOUNTS } from '../../kms/handlers/mounts.js';
 import { openidUrls } from '../../kms/handlers/openid-urls.js';
 import { openapiUrl } from '../../http/rest/openapi-url.js';
+import { hex } from '../../lib/encoding/hex.js';
 import { pageUrls } from '../../http/rest/page-urls.js';
+import { kmsStatusUrl } from '../../kms/handlers/kms-status-url.js';
 import { senderTurns } from '../../lib/async/sender-turns.js';
 import { kmsExposition } from '../../kms/handlers/kms-exposition.js';
 import type { ServingKms } from '../../kms/handlers/admin.js';
@@ -144,13 +146,15 @@ export async function prepareServingMode(services: KmsServices, waiting: Waiting
       });
       adminPort = await admin?.openWithKeys(tls.currentIdentity, callers);
       await openReadOnlyListener(services, identityFor, () => decisions);
+      const newestRoot = live.keyring.at(live.keyring.epochs.length - 1);
       const options = { handler: handler.handle, limits: { peerShare }, trustedProxies, log, inTurn: senderTurns(0) };
       const listener = await listenTls(address, tls.currentIdentity, {
         identityFor,
         ...options,
         ...callers,
         watchShares: server.watchShares,
-        adviceWithoutTls: ONBOARDING_IS_OVER,
+        // An open Onboard page tells by this header whether the KMS on its port has the root that it has shown.
+        adviceWithoutTls: { text: ONBOARDING_IS_OVER, headers: { 'Dstack-Root': hex(newestRoot.k256.publicKey) } },
       });
       // A root may have been activated while the ports were opening.
       replaceIdentity(tls.currentIdentity);
@@ -169,9 +173,15 @@ function handlerOf(
   resume: ReturnType<typeof acrossActivation>,
   more: () => readonly Metric[],
 ): RequestHandler {
-  const { metricsEnabled, rpc, identity } = services.config;
+  const { metricsEnabled, rpc, identity, siteName } = services.config;
   const text = metricsEnabled ? kmsExposition(() => [...metricsOf(services), ...more()], services.readiness) : null;
-  const page = pageUrls('kms', trustsSimulatedHardware(services.config) ? 'simulated.html' : 'index.html');
+  const status = kmsStatusUrl({
+    siteName,
+    simulated: trustsSimulatedHardware(services.config),
+    keyring: decisions().release.keyring,
+    readiness: () => services.readiness.report(),
+  });
+  const page = [status, ...pageUrls('kms')];
   const openid = openidUrls(identity.issuer, () => decisions().release);
   const { releasing, ...served } = together(kmsService(decisions(), text), urls(openapiUrl('kms'), ...page, ...openid));
   return createRequestHandler({

@@ -264,6 +264,8 @@ export function agentConfig(
           mock_attestation_seed: hex(seed),
           machine: MACHINE_KINDS[platform].machine,
           gpus,
+          // The developer's engine runs other projects, whose containers and logs are not this application's.
+          compose_project: 'dstack-dev',
         },
         insecure_allow_external_trust_anchors: true,
         root_ca: paths.rootCa,

@@ -59,7 +59,7 @@ function simulatorConfig({ fixture, listen, config, seed }: FixtureSimulatorOpti
     ...(seed === undefined ? [] : [{ default: { core: { simulator: { mock_attestation_seed: seed } } } }]),
   ];
   const merged = [...own, document.value, ...asked].reduce<Document>(mergeDocuments, {
-    default: { ident: 'dstack-node simulator' },
+    default: { ident: 'dstack-node simulator', core: { simulator: { compose_project: 'dstack-simulator' } } },
   });
   return parseAgentConfig(merged, sourceOf(document));
 }

@@ -40,7 +40,7 @@ export const simulatorTable = z
     /** The time that a quote takes. */
     quote_delay_ms: z.number().int().min(0).max(60_000).default(0),
     /**
-     * Show only the containers of this Compose project, on an engine that runs others too. `dstack dev --up` sets it.
+     * Show only the containers of this Compose project, on an engine that runs others too. `dstack dev` and `dstack simulator` set it.
      */
     compose_project: z.string().min(1).nullable().default(null),
   })

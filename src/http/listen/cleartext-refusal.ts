@@ -14,13 +14,18 @@ const GOAWAY = 7;
 /** The highest stream id, so that no call is repeated, and NO_ERROR. */
 const GOAWAY_FIELDS = '\x7f\xff\xff\xff\0\0\0\0';
 
+/** Sentences, and headers for HTTP/1, all in ASCII. */
+export interface CleartextAdvice {
+  readonly text: string;
+  readonly headers: Readonly<Record<string, string>>;
+}
+
 /**
  * Tells a client that came to a TLS port without TLS what to do, in place of a closed connection. No HTTP parser sees
  * its bytes.
- * @param advice ASCII
  */
-export function refuseCleartext(socket: Socket, first: Buffer, advice: string | undefined): void {
-  const text = advice === undefined ? HTTPS_ONLY : `${HTTPS_ONLY} ${advice}`;
+export function refuseCleartext(socket: Socket, first: Buffer, advice: CleartextAdvice | undefined): void {
+  const text = advice === undefined ? HTTPS_ONLY : `${HTTPS_ONLY} ${advice.text}`;
   const timers = [setTimeout(() => socket.destroy(), LINGER_MS)];
   socket.once('close', () => timers.forEach(clearTimeout));
   // Closing with unread bytes resets the connection, and the client loses the response.
@@ -31,12 +36,19 @@ export function refuseCleartext(socket: Socket, first: Buffer, advice: string | 
   } else if (/\nconnect-protocol-version:/i.test(first.toString('latin1', 0, 2048)))
     // `internal` is the code that Connect derives from status 400.
     socket.end(badRequest('application/json', JSON.stringify({ code: 'internal', message: text })));
-  else socket.end(badRequest('text/plain; charset=utf-8', `${text}\n`));
+  else socket.end(badRequest('text/plain; charset=utf-8', `${text}\n`, advice?.headers));
 }
 
-function badRequest(type: string, body: string): string {
-  const headers = `Content-Type: ${type}\r\nContent-Length: ${body.length}\r\nCache-Control: no-store\r\nConnection: close`;
-  return `HTTP/1.1 400 Bad Request\r\n${headers}\r\n\r\n${body}`;
+function badRequest(type: string, body: string, more: CleartextAdvice['headers'] = {}): string {
+  const headers = {
+    'Content-Type': type,
+    'Content-Length': body.length,
+    'Cache-Control': 'no-store',
+    ...more,
+    Connection: 'close',
+  };
+  const lines = Object.entries(headers).map(([name, value]) => `${name}: ${value}\r\n`);
+  return `HTTP/1.1 400 Bad Request\r\n${lines.join('')}\r\n${body}`;
 }
 
 function frame(type: number, payload: string): Buffer {

@@ -3,7 +3,7 @@ import { createServer as createTcpServer, type Socket } from 'node:net';
 import { createServer, type SecureContextOptions, type TLSSocket } from 'node:tls';
 import type { Peer } from '../caller/caller.js';
 import { Acceptor, startListening, stopServer } from './acceptor.js';
-import { refuseCleartext } from './cleartext-refusal.js';
+import { type CleartextAdvice, refuseCleartext } from './cleartext-refusal.js';
 import type { Listener, ListenOptions } from './listener.js';
 import type { Place } from './places.js';
 import { TcpEntrance } from './tcp-entrance.js';
@@ -30,8 +30,8 @@ export interface TlsListener extends Listener {
 export interface TlsListenOptions extends ListenOptions {
   /** Serves plain HTTP on the same port (default: answers it with a hint). */
   readonly plainHttp?: boolean;
-  /** ASCII sentences to add to that hint. */
-  readonly adviceWithoutTls?: string;
+  /** Is added to that hint. */
+  readonly adviceWithoutTls?: CleartextAdvice;
   /** Picks the identity of each connection, and gives the same object for the same one. It must not throw. */
   readonly identityFor?: (hello: ClientHello) => TlsIdentity;
 }

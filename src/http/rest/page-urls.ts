@@ -20,14 +20,13 @@ const TYPES: Readonly<Record<string, string>> = {
 /**
  * `GET /` and what that page loads: its folder in web/, and what all pages share. The files are read once, at start.
  * Where they are missing only the page fails, not the service.
- * @param index the one HTML file of the folder that is served
  */
-export function pageUrls(page: 'onboard' | 'agent' | 'kms', index = 'index.html'): readonly PlainRoute[] {
+export function pageUrls(page: 'onboard' | 'agent' | 'kms'): readonly PlainRoute[] {
   const web = join(packageFolder(), 'web');
   try {
     const loaded = readdirSync(join(web, page)).filter((name) => extname(name) !== '.html');
     return [
-      fileUrl('/', join(web, page, index)),
+      fileUrl('/', join(web, page, 'index.html')),
       ...loaded.map((name) => fileUrl(`/${name}`, join(web, page, name))),
       fileUrl('/style.css', join(web, 'style.css')),
       fileUrl('/parts.js', join(web, 'parts.js')),

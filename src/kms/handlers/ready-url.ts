@@ -1,6 +1,6 @@
 import type { PlainRoute } from '../../http/rest/plain-route.js';
 import { jsonResponse } from '../../http/rest/json-response.js';
-import type { ReadinessReport } from '../readiness/readiness.js';
+import type { CheckResult, ReadinessReport } from '../readiness/readiness.js';
 
 /**
  * `GET /ready`: whether load balancers should send callers here, 200 or 503, and what is not well (notes/kms.md section
@@ -12,11 +12,20 @@ export function readyUrl(report: () => Promise<ReadinessReport>): PlainRoute {
     verb: 'GET',
     path: '/ready',
     async handle() {
-      const { ready, checks } = await report();
-      const told = checks.map(({ name, status, reason }) =>
-        reason === '' ? { name, status } : { name, status, reason },
-      );
-      return { ...jsonResponse({ ready, checks: told }), status: ready ? 200 : 503 };
+      const told = publicReport(await report());
+      return { ...jsonResponse({ ...told }), status: told.ready ? 200 : 503 };
     },
+  };
+}
+
+interface PublicReport {
+  readonly ready: boolean;
+  readonly checks: readonly Partial<Omit<CheckResult, 'detail'>>[];
+}
+
+export function publicReport({ ready, checks }: ReadinessReport): PublicReport {
+  return {
+    ready,
+    checks: checks.map(({ name, status, reason }) => (reason === '' ? { name, status } : { name, status, reason })),
   };
 }

@@ -33,6 +33,7 @@ export function onboardStatusUrl(options: OnboardStatusOptions): PlainRoute {
         registration,
         no_new_root: onboarding.noNewRoot,
         keys: onboarding.made === null ? null : keysJson(onboarding.made),
+        warnings: onboarding.made?.warnings ?? [],
         kms_port: kmsPort,
         simulated,
         backup_threshold: backupThreshold,

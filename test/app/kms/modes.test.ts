@@ -95,7 +95,7 @@ describe('the two lives of a KMS', () => {
       bootstrap_info: made.body,
     });
     expect((await anonymous.get('/health')).body.toString()).toBe('OK');
-    for (const path of ['/finish', '/status.json', '/prpc/Onboard.Bootstrap', '/dstack.kms.v1.Onboard/Bootstrap'])
+    for (const path of ['/finish', '/prpc/Onboard.Bootstrap', '/dstack.kms.v1.Onboard/Bootstrap'])
       expect((await anonymous.get(path)).status, path).toBeGreaterThanOrEqual(400);
     anonymous.close();
 
