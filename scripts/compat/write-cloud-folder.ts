@@ -46,13 +46,19 @@ export async function writeCloudFolder(release: Checkout): Promise<void> {
       release,
       chain,
       'register',
-      `--roots ${CLOUD}/root-0.json --evidence-url https://example.com/root-0.json --safe ${CLOUD}/changes/root-0.json`,
+      `--roots ${CLOUD}/root-0.json ${rootTrust()} --evidence-url https://example.com/root-0.json --safe ${CLOUD}/changes/root-0.json`,
     );
     await shell('describe_kms kms-2 us-central1-b');
     await writeWorkload(release, chain, shell);
   });
   writeFileSync(`${BESIDE_CLOUD}/about.json`, JSON.stringify({ time: Math.floor(Date.now() / 1000) }));
   for (const name of ['home', 'agent', 'dstack']) rmSync(`${BESIDE_CLOUD}/${name}`, { recursive: true });
+}
+
+function rootTrust(): string {
+  const anchors = ['tdx', 'gcp-tpm'].map((name) => `--root gcp-evidence/${name}-root.pem`).join(' ');
+  const { pcr0 } = readJson('gcp-evidence/about.json');
+  return `${anchors} --collateral gcp-evidence/collateral.json --gcp-pcr0 ${pcr0} --gcp-project ${CLOUD_PROJECT}`;
 }
 
 /** Steps 1 and 3 of the guide. */

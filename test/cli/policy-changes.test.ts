@@ -114,7 +114,7 @@ it('has a command for each change', async () => {
   for (const [line, ...words] of [
     ['+ osImages', 'allow-kms', '--measurement', hash(1), '--os-image', hash(2)],
     ['- kms.mrAggregated', 'revoke-kms', '--measurement', `0x${hash(1)}`],
-    ['+ rootEpochs', 'register-root', file, '--root-epoch', '4'],
+    ['+ rootEpochs', 'register-root', file, '--root-epoch', '4', '--insecure-unverified'],
     ['- rootEpochs', 'withdraw-root', '--root-epoch', '4'],
     [`- apps.${ID}.rootEpoch 0`, 'move', '--all'],
     ['do not stay', 'activate-root', '--root-epoch', '2'],
@@ -125,5 +125,6 @@ it('has a command for each change', async () => {
     expect(String(stdout)).toContain(line);
   }
   expect(new Set(texts()).size).toBe(1);
+  expect(await dstack(['policy', 'withdraw-root', '--root-epoch', '4', ...policies])).toMatchObject({ status: 1 });
   expect(await dstack(['policy', 'move', ...policies])).toMatchObject({ status: 2 });
 }, 180_000);

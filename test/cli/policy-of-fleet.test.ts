@@ -1,7 +1,9 @@
-import { mkdtempSync, readFileSync, rmSync, writeFileSync } from 'node:fs';
+import { spawnSync } from 'node:child_process';
+import { mkdirSync, mkdtempSync, readdirSync, readFileSync, rmSync, writeFileSync } from 'node:fs';
 import { tmpdir } from 'node:os';
 import { join } from 'node:path';
 import { expect, it, onTestFinished } from 'vitest';
+import { DSTACK } from '../support/bin/command.js';
 import { policyCommand, version } from '../support/policy-database.js';
 
 const ALLOW = `allow --app-id ${'aa'.repeat(20)} --compose-hash ${version(1)}`;
@@ -41,4 +43,32 @@ it.each([
   ['policy = [', 'not valid TOML'],
 ])('stops at a fleet.toml with `%s`', async (text, reason) => {
   expect(await policyCommand(ALLOW, folderWith(text), 2)).toContain(reason);
+});
+
+it('in a shell of dstack dev, touches neither policy beside the fleet.toml of another', async () => {
+  const { cwd, allowing } = folderWith('policy = "a.json"');
+  const directory = join(cwd, 'dev');
+  mkdirSync(directory);
+  const verification = { roots: [], collateral: '', knownMeasurements: '', gcpPcr0: [] };
+  const system = { directory, agentSocket: '', kmsUrl: '', kmsRoot: '', osImage: '', gpus: 0, verification };
+  writeFileSync(join(directory, 'system.json'), JSON.stringify({ ...system, policyFile: join(cwd, 'b.json') }));
+  const inShell = { cwd, env: { DSTACK_DEV_DIR: directory } };
+  for (const command of [ALLOW, 'list', 'history'])
+    expect(await policyCommand(command, inShell, 2)).toContain('has another policy than fleet.toml');
+  const { status, stderr } = spawnSync(process.execPath, [DSTACK, 'kms', 'drain'], { ...inShell, encoding: 'utf8' });
+  expect([status, stderr]).toEqual([2, expect.stringContaining('has another KMS than fleet.toml')]);
+  expect(allowing()).toEqual([]);
+
+  writeFileSync(join(cwd, 'fleet.toml'), 'policy = "b.json"');
+  expect(await policyCommand(ALLOW, inShell)).toContain('DEVELOPMENT policy');
+  expect(allowing()).toEqual(['b.json']);
+});
+
+it('edits no file that a database has replaced, but an export', async () => {
+  const { cwd, allowing } = folderWith('policy = "postgresql://localhost/policy"');
+  writeFileSync(join(cwd, 'b.json'), JSON.stringify({ basedOn: `1:${version(2)}` }));
+  expect(await policyCommand(`${ALLOW} --policy a.json`, { cwd }, 1)).toContain('is not in force there');
+  await policyCommand(`${ALLOW} --policy b.json`, { cwd });
+  expect(allowing()).toEqual(['b.json']);
+  expect(readdirSync(cwd)).toEqual(['a.json', 'b.json', 'fleet.toml']);
 });

@@ -96,3 +96,12 @@ it('leaves it to the audit logs whether a version had leaked keys, if only a rep
   await policy('renumber --after 40');
   expect(await factsOf(missed)).toEqual({ lowestAppEpoch: 1, isRepaired: false });
 }, 60_000);
+
+it('takes a repeated revocation for a success, and a mistyped one for a failure', async (context) => {
+  const { policy } = await databaseWith(context, FIRST);
+  const revoke = `revoke --compose-hash ${'ab'.repeat(32)}`;
+  await policy(revoke);
+  expect(await policy(revoke)).toContain('says this already');
+  expect(await policy(`${revoke} --app-id ${'bb'.repeat(20)}`, 1)).toContain('does not allow');
+  expect(await policy('history --from 3', 1)).toContain('its newest is 2');
+}, 60_000);

@@ -117,7 +117,7 @@ describe('the simulated cloud', () => {
       '--os-image $IMAGE --mr-aggregated $(jq -r .mrAggregated signed.json) --kms-device $(jq -r .deviceId signed.json)',
     );
     await run('dstack kms bootstrap kms.example.com:12001 --domain kms.example.com --json >~/roots.json');
-    await govern('--roots ~/roots.json --evidence-url https://example.com/roots.json');
+    await govern('--roots ~/roots.json --evidence-url https://example.com/roots.json --gcp-project $PROJECT');
     await run('dstack kms finish kms.example.com:12001');
     await run('curl -fsk --retry 60 --retry-delay 1 --retry-all-errors https://kms.example.com:12001/ready');
     await cloud.stealKeys('kms', 'stolen');

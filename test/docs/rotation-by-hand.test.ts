@@ -1,6 +1,6 @@
 import { readFileSync, writeFileSync } from 'node:fs';
 import { dirname, join } from 'node:path';
-import { stringify } from 'smol-toml';
+import { parse, stringify } from 'smol-toml';
 import { expect, it, onTestFinished } from 'vitest';
 import { runChainCommand } from '../../src/cli/chain/command.js';
 import { foundryProgram } from '../../src/cli/dev/chain/anvil.js';
@@ -19,14 +19,21 @@ it('whoever follows the page rotates the root in a policy file, on a chain and a
   const fleet = await documentedFleet('kms-a');
   const { folder } = fleet;
   const write = (name: string, value: object): void => writeFileSync(join(folder, name), JSON.stringify(value));
-  const policy = JSON.parse(readFileSync(join(folder, 'policy.json'), 'utf8')) as { osImages: string[] };
+  const policy = JSON.parse(readFileSync(join(folder, 'policy.json'), 'utf8')) as {
+    osImages: string[];
+    kms: { mrAggregated: string[] };
+  };
   write('policy.json', { ...policy, apps: { [APP]: { composeHashes: ['55'.repeat(32)], allowAnyDevice: true } } });
   const composeHashes = [hex(sha256('dstack-node development KMS compose file'))];
   write('expect.json', { version: 1, composeHashes, osImages: policy.osImages });
   const node = await startTestChain();
   onTestFinished(node.stop);
   const config = join(folder, 'chain.toml');
-  writeFileSync(config, stringify({ core: { auth_api: { type: 'chain', chain: node.settings } } }));
+  const { image, attestation } = parse(readFileSync(join(folder, 'kms-a.toml'), 'utf8'))['core'] as Record<
+    string,
+    object
+  >;
+  writeFileSync(config, stringify({ core: { image, attestation, auth_api: { type: 'chain', chain: node.settings } } }));
 
   const [IMAGE, MR, DEVICE] = [`0x${'11'.repeat(32)}`, `0x${'22'.repeat(32)}`, `0x${'33'.repeat(32)}`] as const;
   const send = `PATH=${dirname(foundryProgram('cast'))}:$PATH sh send.sh`;
@@ -37,10 +44,11 @@ it('whoever follows the page rotates the root in a policy file, on a chain and a
       if (!command.includes('register-root root-0.json')) return;
       await joinFleet(fleet, 'kms-b', 'kms-a');
       await run('dstack kms handover --minutes 0 --config kms-a.toml');
-      await run(
-        `dstack chain register -c ${config} --roots root-0.json --evidence-url https://example.com/0 > send.sh`,
-      );
-      await run(`${send} --rpc-url $RPC --unlocked`);
+      for (const entry of [
+        `--mr-aggregated ${policy.kms.mrAggregated[0]}`,
+        '--roots root-0.json --evidence-url https://example.com/0',
+      ])
+        await run(`dstack chain register -c ${config} ${entry} > send.sh && ${send} --rpc-url $RPC --unlocked`);
     },
     env: { APP, IMAGE, MR, DEVICE, RPC: node.chain.url, ETH_FROM: OWNER },
     own: {

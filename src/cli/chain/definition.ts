@@ -1,5 +1,6 @@
 import { Command, Option } from 'commander';
 import { chainAddress as address, chainBytes as bytes, several, wholeNumber } from '../option-values.js';
+import { addRootEvidenceOptions } from '../shared/evidence/root-options.js';
 import { printOnTerminal } from '../terminal-io.js';
 import type { ChainAction, ChainOptions } from './options.js';
 
@@ -15,14 +16,18 @@ export function chainCommand(): Command {
   return new Command('chain')
     .description('the policy contracts: what is missing, and the transactions to send')
     .addCommand(
-      withAdditions(
-        subcommand('check', 'check endpoints, owners, root keys and the given entries, and list the waiting changes'),
-      ).option('--explain <file>', "only say what this file for Safe's Transaction Builder would do"),
+      addRootEvidenceOptions(
+        withAdditions(
+          subcommand('check', 'check endpoints, owners, root keys and the given entries, and list the waiting changes'),
+        ).option('--explain <file>', "only say what this file for Safe's Transaction Builder would do"),
+      ),
     )
     .addCommand(
-      withAdditions(subcommand('register', 'print the transactions that add the missing entries')).option(
-        '--activate',
-        'also make --root-epoch or --app-epoch the current one',
+      addRootEvidenceOptions(
+        withAdditions(subcommand('register', 'print the transactions that add the missing entries')).option(
+          '--activate',
+          'also make --root-epoch or --app-epoch the current one',
+        ),
       ),
     )
     .addCommand(

@@ -22,7 +22,9 @@ import { readNamed } from '../run-command.js';
 import { terminalIo } from '../terminal-io.js';
 import { configOfOptions } from './config-of-options.js';
 import type { ChainAction, ChainOptions } from './options.js';
-import type { Roots } from './roots.js';
+import type { GivenRoots } from './roots.js';
+import { attestationIn } from '../shared/evidence/listed-maker.js';
+import { TRUST_OPTIONS } from '../shared/evidence/root-options.js';
 import { borrowKmsConfig, shellSystem } from '../shared/development/system-file.js';
 
 const NO_CHAIN = 'give --config, or --contract, --chain-id and --rpc-url';
@@ -34,7 +36,7 @@ export interface Inputs {
   /** The OS images of the applications that this KMS has served; null where its audit log cannot be read. */
   readonly servedImages: () => Promise<readonly Hex[] | null>;
   readonly history: () => Promise<KeyHistory>;
-  readonly roots: Roots | null;
+  readonly roots: GivenRoots | null;
 }
 
 /** @throws CommandError USAGE */
@@ -46,8 +48,8 @@ export async function readInputs(
   const mistake = usageMistake(action, options);
   if (mistake !== null) throw new CommandError('USAGE', mistake);
   try {
-    const roots = options.roots === undefined ? null : await readRoots(options.roots);
     const file = options.config ?? developmentConfig(options);
+    const roots = options.roots === undefined ? null : { ...(await readRoots(options.roots)), config: file };
     const withoutKms = { localCa: null, servedImages: async () => null, history: async () => NO_HISTORY, roots };
     if (file === null) return { ...withoutKms, config: fromOptions(options, environment) };
     const document = readKmsConfig(file);
@@ -96,6 +98,8 @@ function usageMistake(action: ChainAction, options: ChainOptions): string | null
     return `name what to ${action}, such as --os-image, or --app-id with --compose-hash`;
   if (action === 'revoke' && isOfApp !== has('appId'))
     return '--app-id goes together with --compose-hash, --device or --any-device';
+  if (has(...TRUST_OPTIONS, 'insecureUnverified') && !has('roots'))
+    return 'the options that verify a root need its file in --roots';
   if (has('appEpoch') && !has('appId')) return '--app-epoch needs --app-id';
   if (has('activate') && !has('rootEpoch', 'appEpoch')) return '--activate needs --root-epoch or --app-epoch';
   return options.evidenceUrl === undefined || URL.canParse(options.evidenceUrl) ? null : '--evidence-url is not a URL';
@@ -107,7 +111,7 @@ function fromOptions(options: ChainOptions, environment: NodeJS.ProcessEnv): Cha
   return config;
 }
 
-async function readRoots(path: string): Promise<Roots> {
+async function readRoots(path: string): Promise<Omit<GivenRoots, 'config'>> {
   const text = await readInputText(path, terminalIo());
   const json = readNamed(path, () => readJson(text));
   const fields = isJsonObject(json) ? json : {};
@@ -117,13 +121,14 @@ async function readRoots(path: string): Promise<Roots> {
     return `0x${hex(readNamed(`${path}: ${name}`, () => readHex(value, bytes)))}`;
   };
   const k256 = key('k256_pubkey', 33);
+  const attestation = attestationIn(json);
   const certificate = fields['ca_cert'];
-  if (typeof certificate !== 'string') return { k256, ca: key('ca_pubkey', 91) };
+  if (typeof certificate !== 'string') return { k256, ca: key('ca_pubkey', 91), attestation };
   // Read as `dstack verify` reads it, so that the key which is registered is one that it has checked.
   const [ca, ...others] = publicKeysInPem(certificate).map((spki): Hex => `0x${hex(spki)}`);
   if (ca === undefined || others.length > 0 || ('ca_pubkey' in fields && key('ca_pubkey', 91) !== ca))
     throw new Error(`${path} names more than one root CA`);
-  return { k256, ca };
+  return { k256, ca, attestation };
 }
 
 async function imagesIn(...auditDirectories: readonly string[]): Promise<readonly Hex[] | null> {

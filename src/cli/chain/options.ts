@@ -1,8 +1,9 @@
 import type { Hex } from '../../kms/policy/chain/abi.js';
+import type { RootEvidenceOptions } from '../shared/evidence/root-options.js';
 
 export type ChainAction = 'check' | 'register' | 'revoke';
 
-export interface ChainOptions {
+export interface ChainOptions extends RootEvidenceOptions {
   readonly config?: string;
   readonly rpcUrl?: readonly string[];
   readonly contract?: Hex;

@@ -3,26 +3,31 @@ import { appList, type KeyHistory, LOG_LIMITS } from '../../kms/reports/key-hist
 import type { Hex } from '../../kms/policy/chain/abi.js';
 import { KMS } from '../../kms/policy/chain/functions.js';
 import { generationAt } from '../../kms/policy/chain/kms-contract.js';
+import { demandListedMaker } from '../shared/evidence/listed-maker.js';
 import { ACTIVATE_ROOT, argumentsOf, REGISTER_ROOT, WITHDRAW_ROOT } from './known-calls.js';
 import type { ChainOptions } from './options.js';
 import type { Plan } from './plan.js';
-import type { Rows } from './rows.js';
+import { listedIn, type Rows } from './rows.js';
 
 /** Public keys: SubjectPublicKeyInfo of the CA, and the compressed secp256k1 point. */
-export interface Roots {
+interface Roots {
   readonly ca: Hex;
   readonly k256: Hex;
+}
+
+/** The file of `--roots`. */
+export interface GivenRoots extends Roots {
+  /** Hex; empty if the file has no evidence. */
+  readonly attestation: string;
+  /** The KMS's configuration or the fleet.toml, whose trust settings judge that evidence. */
+  readonly config: string | null;
 }
 
 const SUBJECT = 'root keys';
 
 /** Never replaces published keys: applications have pinned them. */
-export async function registerRoots(
-  plan: Plan,
-  kms: Rows,
-  own: Roots,
-  { rootEpoch, evidenceUrl }: ChainOptions,
-): Promise<void> {
+export async function registerRoots(plan: Plan, kms: Rows, own: GivenRoots, options: ChainOptions): Promise<void> {
+  const { rootEpoch, evidenceUrl } = options;
   const { rootCount } = await generationAt(plan.view, plan.view.head);
   const epoch = rootEpoch ?? Number(kms.current);
   const published = await publishedRoots(plan);
@@ -35,10 +40,12 @@ export async function registerRoots(
     plan.note('ok', SUBJECT, `${own.k256} in root epoch ${epoch}`);
   else if (epoch !== rootCount) fail(`the next root epoch is ${rootCount}, not ${epoch}`);
   else if (!kms.hasEpochs) {
+    await verifyRoots(plan, kms, own, options);
     plan.note('missing', SUBJECT, own.k256);
     plan.add('owner', kms.contract, 'setKmsInfo((bytes,bytes,bytes,bytes))', [own.k256, own.ca, '0x', '0x']);
   } else if (evidenceUrl === undefined) fail(`${own.k256} is not registered; that needs --evidence-url`);
   else {
+    await verifyRoots(plan, kms, own, options);
     plan.note('missing', SUBJECT, `${own.k256} in root epoch ${epoch}`);
     // The contract numbers roots in the order of execution, so a second registration would take a later epoch.
     const url = new URL(evidenceUrl).href;
@@ -51,6 +58,14 @@ export async function registerRoots(
     }
     plan.add('owner', kms.contract, REGISTER_ROOT, own.ca, own.k256, url);
   }
+}
+
+/** A KMS makes a root while it serves, so the current epoch must list it. */
+function verifyRoots({ view }: Plan, { current }: Rows, own: GivenRoots, options: ChainOptions): Promise<void> {
+  const root = { ca_pubkey: own.ca.slice(2), k256_pubkey: own.k256.slice(2), attestation: own.attestation };
+  const isListed = async (maker: string): Promise<boolean> =>
+    (await listedIn(view, Number(current), { mrAggregated: [`0x${maker}`] })).length > 0;
+  return demandListedMaker(root, own.config, options, isListed);
 }
 
 /** Without `--roots`. @param ca the newest in the key directory; null where that is not on this machine */

@@ -1,4 +1,3 @@
-import { existsSync } from 'node:fs';
 import { dirname } from 'node:path';
 import { isDatabaseUrl } from '../../policy-service/database/database-url.js';
 import { mayDescendFrom } from '../../kms/policy/file/lineage.js';
@@ -13,7 +12,7 @@ import { shellSystem } from '../shared/development/system-file.js';
 import { appIdOf } from '../shared/project/id-of-file.js';
 import { ANYWHERE, namesPlatforms } from '../shared/project/platforms.js';
 import { readAppCompose } from '../shared/project/project.js';
-import { entryOf, refused } from './changes.js';
+import { entryOf } from './changes.js';
 import type { PolicyDocument } from './document.js';
 import { assertNoSharedEnclaveImage } from './enclave-images.js';
 import { type FileEdit, loadPolicy } from './edit.js';
@@ -28,6 +27,7 @@ import {
   rulesOfNewEntry,
   rulesOfOptions,
 } from './platforms.js';
+import { editRevoking } from './revocation.js';
 import { edit, numbered, withProblems } from './run-edit.js';
 import { sharedIdNotice } from './shared-id.js';
 import { recordsOf } from '../shared/fleet-folder/records.js';
@@ -162,62 +162,25 @@ export async function revoke(file: string | undefined, options: PolicyOptions): 
   const namesApp = hash !== undefined || appId !== undefined;
   if (namesApp ? images.length > 0 : images.length === 0)
     throw usage('name either an application (app-compose.json, --compose-hash, --app-id) or --os-image');
-  // It is enough that one file has the entry, so that the same command mends a copy that was missed.
-  const named = namesApp ? [String(hash ?? appId)] : images;
-  const missing = new Set(named);
-  const change = (policy: PolicyDocument): string[] => {
-    const remove = (entries: readonly (readonly string[])[], list: string, value?: string): void => {
-      for (const entry of entries) if (policy.remove([...entry, list], value)) missing.delete(String(value ?? appId));
-    };
-    if (namesApp) remove(policy.apps(appId), 'composeHashes', hash);
-    for (const image of images) remove([[], ...policy.apps()], 'osImages', image);
-    return [AFTER_REVOCATION];
-  };
-  const check = (): void => assertAllAllowed(named, missing, options);
-  return edit(options, change, { check, warn: (edited) => unsentWarnings(edited, options) });
-}
-
-/**
- * A mistyped hash must not pass for a revocation, and a policy does not show what it allowed before.
- * @param missing those of the `named` values that the policy does not allow
- * @throws CommandError REFUSED
- */
-export function assertAllAllowed(
-  named: readonly string[],
-  missing: ReadonlySet<string>,
-  { policy }: PolicyOptions,
-  ofWhom = '',
-): void {
-  if (missing.size === 0) return;
-  const error = refused(`the policy does not allow ${[...missing].join(', ')}${ofWhom}`);
-  const rest = named.filter((value) => !missing.has(value)).join(', ');
-  const isFile = policy !== undefined && !isDatabaseUrl(policy);
-  const lines = [
-    error.message,
-    ...(isFile ? ['If you have revoked that before, make sure that the file was sent.'] : []),
-    ...(rest === '' ? [] : [`The policy STILL ALLOWS ${rest}: repeat the command with only that.`]),
-  ];
-  throw new CommandError(error.code, lines.join('\n'));
-}
-
-/** The folder of `dstack dev` has the very file that its services read. */
-export function unsentWarnings({ path, isChanged }: FileEdit, { policy, dryRun }: PolicyOptions): string[] {
-  if (!isChanged || dryRun || policy === undefined || isDatabaseUrl(path)) return [];
-  if (existsSync(`${dirname(path)}/dstack-dev.json`)) return [];
-  return ['a policy service or a KMS that has a copy of this file goes on allowing that until you send the file there'];
+  return editRevoking(options, {
+    named: namesApp ? [String(hash ?? appId)] : images,
+    remove(policy) {
+      const removeIn = (entries: readonly (readonly string[])[], list: string, value?: string): string[] =>
+        entries.filter((entry) => policy.remove([...entry, list], value)).map(() => String(value ?? appId));
+      if (namesApp) return removeIn(policy.apps(appId), 'composeHashes', hash);
+      return images.flatMap((image) => removeIn([[], ...policy.apps()], 'osImages', image));
+    },
+    note: AFTER_REVOCATION,
+  });
 }
 
 function revokePlatforms(appId: string, options: PolicyOptions): Promise<CommandResult> {
-  const named = [...(options.platform ?? []), ...(options.gcpProject ?? [])];
-  const missing = new Set(named);
-  const change = (policy: PolicyDocument): string[] => {
-    for (const name of removePlatforms(policy, appId, options)) missing.delete(name);
-    return [AFTER_REVOCATION];
-  };
-  const check = (): void => assertAllAllowed(named, missing, options, ` for ${appId}`);
-  return edit(options, change, {
-    check,
-    warn: (edited) => [...changeWarnings(edited, appId), ...unsentWarnings(edited, options)],
+  return editRevoking(options, {
+    named: [...(options.platform ?? []), ...(options.gcpProject ?? [])],
+    remove: (policy) => removePlatforms(policy, appId, options),
+    lack: (values) => `the policy does not allow ${values} for ${appId}`,
+    note: AFTER_REVOCATION,
+    warn: (edited) => changeWarnings(edited, appId),
   });
 }
 

@@ -4,6 +4,7 @@ import { PLATFORMS } from '../../attestation/tee-variant.js';
 import { readEnum } from '../../lib/encoding/enum.js';
 import type { CommandResult } from '../command-result.js';
 import { epochArgument, hexArguments, once, oneHexArgument, optionValue, several } from '../option-values.js';
+import { addRootEvidenceOptions } from '../shared/evidence/root-options.js';
 import type { HistoryOptions } from './history.js';
 import type { ExportOptions, ImportOptions } from './transfer.js';
 import type { PolicyOptions } from './options.js';
@@ -118,11 +119,20 @@ function kmsCommands(): Command[] {
     editCommand('revoke-kms', 'refuse a machine as a KMS', async (options) =>
       (await kms()).revokeKms(options),
     ).requiredOption('--measurement <hex>', 'its mr_aggregated; may be repeated', hashes),
-    editCommand('register-root', 'list the public keys of a root that you have verified', async (options, file = '') =>
-      (await kms()).registerRoot(file, options),
-    )
-      .argument('<file>', 'the output of `dstack kms bootstrap --json` or `dstack kms epochs create --json`')
-      .requiredOption(...rootEpoch),
+    addRootEvidenceOptions(
+      editCommand(
+        'register-root',
+        'list the public keys of a root that a KMS of the policy has made',
+        async (options, file = '') => (await kms()).registerRoot(file, options),
+      )
+        .argument('<file>', 'the output of `dstack kms bootstrap --json` or `dstack kms epochs create --json`')
+        .requiredOption(...rootEpoch)
+        .option(
+          '-c, --config <file>',
+          "the KMS's configuration or fleet.toml (default: that of the policy's fleet or `dstack dev`)",
+          once,
+        ),
+    ),
     editCommand(
       'activate-root',
       'make a registered root the current one, once every replica holds it',

@@ -1,6 +1,7 @@
 // `dstack policy history`. The changes are computed from the stored policies, so no editor can misreport them.
 import { hash } from 'node:crypto';
 import type { PolicyTable, StoredRevision } from '../../policy-service/database/policy-table.js';
+import { CommandError } from '../../lib/errors/command-error.js';
 import type { CommandResult } from '../command-result.js';
 import { changedLines, without } from './edit.js';
 import { documentOf, withTable } from './stored.js';
@@ -45,6 +46,8 @@ async function entriesOf(table: PolicyTable, from: number | undefined): Promise<
   const entries: Entry[] = [];
   const newest = await table.newest();
   let lines = documentOf(newest).review().lines;
+  if (newest !== null && from !== undefined && from > newest.number)
+    throw new CommandError('REFUSED', `the database has no revision ${from}; its newest is ${newest.number}`);
   let row: StoredRevision | null = newest;
   while (row !== null && (from === undefined ? entries.length < USUAL_COUNT : row.number >= from)) {
     const parent: StoredRevision | null = await table.at(row.parent);

@@ -4,12 +4,14 @@ import { readJsonFile } from '../../lib/config/json-file.js';
 import { hexText } from '../../lib/config/values.js';
 import type { CommandResult } from '../command-result.js';
 import { namesPlatforms } from '../shared/project/platforms.js';
+import { attestationIn, demandListedMaker } from '../shared/evidence/listed-maker.js';
+import type { RootEvidenceOptions } from '../shared/evidence/root-options.js';
 import * as changes from './changes.js';
-import { assertAllAllowed, unsentWarnings } from './command.js';
-import { type PolicyOptions, usage } from './options.js';
+import { editRevoking } from './revocation.js';
+import { kmsSettingsOf, pathsOf, type PolicyOptions, usage } from './options.js';
 import { edit } from './run-edit.js';
 import type { PolicyDocument } from './document.js';
-import type { FileEdit } from './edit.js';
+import { type FileEdit, loadPolicy } from './edit.js';
 import { addPlatforms, changeWarnings, rulesOfOptions } from './platforms.js';
 
 type KmsOptions = PolicyOptions & { readonly measurement: readonly string[] };
@@ -58,20 +60,21 @@ function* kmsWarnings({ policy }: FileEdit, isPlatformGiven: boolean): Iterable<
 }
 
 export function revokeKms(options: KmsOptions): Promise<CommandResult> {
-  // A mistyped measurement must not pass for a revocation.
-  const missing = new Set(options.measurement);
-  const change = (policy: PolicyDocument): string[] => {
-    for (const measurement of options.measurement) {
-      if (policy.lists(['kms', 'mrAggregated'], measurement)) missing.delete(measurement);
-      changes.revokeKms(policy, measurement);
-    }
-    return ['A revoked KMS keeps the root keys that it has.'];
-  };
-  const check = (): void => assertAllAllowed(options.measurement, missing, options);
-  return edit(options, change, { check, warn: (edited) => unsentWarnings(edited, options) });
+  return editRevoking(options, {
+    named: options.measurement,
+    remove(policy) {
+      const listed = options.measurement.filter((one) => policy.lists(['kms', 'mrAggregated'], one));
+      for (const measurement of options.measurement) changes.revokeKms(policy, measurement);
+      return listed;
+    },
+    note: 'A revoked KMS keeps the root keys that it has.',
+  });
 }
 
-export async function registerRoot(file: string, options: RootOptions): Promise<CommandResult> {
+export async function registerRoot(
+  file: string,
+  options: RootOptions & RootEvidenceOptions & { readonly config?: string },
+): Promise<CommandResult> {
   const { json, conflicts } = readJsonFile(file);
   const root = rootFile.safeParse(json).data;
   if (root === undefined || conflicts.length > 0)
@@ -79,16 +82,38 @@ export async function registerRoot(file: string, options: RootOptions): Promise<
   const epoch = root.epochs.find((listed) => listed.k256_pubkey === root.k256_pubkey)?.epoch;
   if (epoch !== undefined && epoch !== options.rootEpoch)
     throw changes.refused(`${file} has the keys of root epoch ${epoch}`);
-  return edit(options, (policy) => {
+  const register = (policy: PolicyDocument): string[] => {
     changes.registerRoot(policy, options.rootEpoch, { caPubkey: root.ca_pubkey, k256Pubkey: root.k256_pubkey });
     return [];
+  };
+  // A policy that has this root already needs no evidence, so that the command can be repeated once its maker is retired.
+  const [place = '', ...copy] = pathsOf(options);
+  const lacking = (await Promise.all([place, ...copy].map(loadPolicy))).filter((policy) => {
+    const before = policy.text;
+    register(policy);
+    return policy.text !== before;
   });
+  if (lacking.length > 0)
+    await demandListedMaker(
+      { ...root, attestation: attestationIn(json) },
+      options.config ?? kmsSettingsOf(place),
+      options,
+      (maker) => lacking.every((policy) => policy.lists(['kms', 'mrAggregated'], maker)),
+    );
+  return edit({ ...options, policy: place, copy }, register);
 }
 
 export function withdrawRoot(options: RootOptions): Promise<CommandResult> {
-  return edit(options, (policy) => {
-    changes.withdrawRoot(policy, options.rootEpoch);
-    return [];
+  const { rootEpoch } = options;
+  const name = `root epoch ${rootEpoch}`;
+  return editRevoking(options, {
+    named: [name],
+    remove(policy) {
+      const isRegistered = rootEpoch < changes.partOf(policy, 'general').rootEpochs.length;
+      changes.withdrawRoot(policy, rootEpoch);
+      return isRegistered ? [name] : [];
+    },
+    lack: () => `the policy has no ${name}`,
   });
 }
 

@@ -1,8 +1,9 @@
 // The options that the policy commands share, and the policies that they name.
-import { existsSync } from 'node:fs';
-import { join } from 'node:path';
+import { existsSync, realpathSync } from 'node:fs';
+import { dirname, join } from 'node:path';
 import { isDatabaseUrl, readDatabaseUrl } from '../../policy-service/database/database-url.js';
 import { printable } from '../../lib/encoding/printable.js';
+import { orNull } from '../../lib/errors/base.js';
 import { CommandError } from '../../lib/errors/command-error.js';
 import {
   type DevelopmentSystem,
@@ -31,15 +32,13 @@ const FLEET_FILE = 'fleet.toml';
 
 /**
  * Beside fleet.toml, fills in a missing --policy with the policy that the file names, and its further files as copies.
- * A shell of `dstack dev` keeps its own policy, so that a command which is meant for practice does not reach production.
+ * A shell of `dstack dev` keeps its own policy, but only where fleet.toml names no other.
  */
 export function withFleetPolicy<Options extends PolicyOptions>(options: Options): Options {
   const isNamed = options.policy !== undefined || (options.copy ?? []).length > 0;
-  if (isNamed || !existsSync(FLEET_FILE) || shellSystem() !== null) return options;
-  if (inDevelopmentShell())
-    throw usage(
-      `--policy is missing, and the development system of this shell is gone. For the policy that ${FLEET_FILE} names, unset DSTACK_DEV_DIR`,
-    );
+  if (isNamed || !existsSync(FLEET_FILE)) return options;
+  assertOnePolicy();
+  if (inDevelopmentShell()) return options;
   const places = policiesOfFleet();
   announce(places);
   const [policy, ...copy] = places;
@@ -51,6 +50,7 @@ export function withFleetDatabase<Options extends { readonly policy?: string }>(
   options: Options,
 ): Options & { readonly policy: string } {
   if (options.policy !== undefined) return { ...options, policy: options.policy };
+  if (existsSync(FLEET_FILE)) assertOnePolicy();
   const system = shellSystem();
   const practice = system && databaseOf(system);
   if (practice) return { ...options, policy: announcedForDevelopment(practice) };
@@ -61,6 +61,38 @@ export function withFleetDatabase<Options extends { readonly policy?: string }>(
     throw usage(`--policy is missing, and the policy in ${FLEET_FILE} is no database. Give the URL of the database`);
   announce([policy]);
   return { ...options, policy };
+}
+
+/** A revocation must not end in the practice policy, and a command that is meant for practice must not reach production. */
+function assertOnePolicy(): void {
+  if (!inDevelopmentShell()) return;
+  const system = shellSystem();
+  const practice = system && (databaseOf(system) ?? system.policyFile);
+  const places = policiesIn(FLEET_FILE);
+  if (practice !== null && places.length > 0 && places.every((place) => isSamePlace(place, practice))) return;
+  throw usage(
+    `--policy is missing, and this shell of \`dstack dev\` has another policy than ${FLEET_FILE}, so neither was read or changed. Give --policy. For the policy that ${FLEET_FILE} names, you can also unset DSTACK_DEV_DIR`,
+  );
+}
+
+/** The result is empty for a missing or damaged fleet.toml, which must not hold up a revocation in a named policy. */
+export const policiesIn = (fleetFile: string): string[] =>
+  existsSync(fleetFile) ? (orNull(CommandError, () => readPolicyPlaces(fleetFile)) ?? []) : [];
+
+function isSamePlace(one: string, other: string): boolean {
+  return one === other || (existsSync(one) && existsSync(other) && realpathSync(one) === realpathSync(other));
+}
+
+/**
+ * The file with the settings of the KMSs that read this policy: a fleet.toml that names it, or the configuration in its
+ * folder of `dstack dev`. No other file counts, since simulated trust anchors would let anybody make evidence.
+ */
+export function kmsSettingsOf(place: string): string | null {
+  const folder = isDatabaseUrl(place) ? (shellSystem()?.directory ?? '.') : dirname(place);
+  const fleetFiles = [FLEET_FILE, join(folder, FLEET_FILE)];
+  const ofFleet = fleetFiles.find((file) => policiesIn(file).some((named) => isSamePlace(named, place)));
+  const isOfDevelopment = !isDatabaseUrl(place) && existsSync(join(folder, 'dstack-dev.json'));
+  return ofFleet ?? (isOfDevelopment ? join(folder, 'kms.toml') : null);
 }
 
 function policiesOfFleet(): [string, ...string[]] {

@@ -1,11 +1,11 @@
 // Carries out the change of a policy command, and reports it.
-import { existsSync, readFileSync } from 'node:fs';
 import { dirname, join } from 'node:path';
 import { isDatabaseUrl } from '../../policy-service/database/database-url.js';
 import type { CommandResult } from '../command-result.js';
+import { refused } from './changes.js';
 import type { PolicyDocument } from './document.js';
 import { changedLines, editFiles, type FileEdit, sizeWarnings } from './edit.js';
-import { pathsOf, type PolicyOptions } from './options.js';
+import { pathsOf, policiesIn, type PolicyOptions } from './options.js';
 
 /** Matches the lines of `review` about fields that release 0.3 does not know. */
 const NEWER_FIELD = /^apps\.\w+\.(rootEpoch|leak)\b/;
@@ -32,6 +32,7 @@ export async function edit(
   const { dryRun = false } = options;
   const notesOf = new Map<PolicyDocument, string[]>();
   const beforeWrite = (edits: readonly FileEdit[]): void => {
+    edits.forEach(assertNoFormerMaster);
     check?.(edits);
     const [newer] = edits.flatMap(({ added }) => added).flatMap((line) => NEWER_FIELD.exec(line)?.[1] ?? []);
     if (newer !== undefined)
@@ -55,9 +56,7 @@ export async function edit(
       notes: isChanged ? (notesOf.get(policy) ?? []) : [],
       json: { policy: path, added, removed, written: isChanged && !dryRun, ...numbered(policy) },
       problems: problems.map(named),
-      warnings: [...(warn?.(file) ?? []), ...formerMasterWarnings(file), ...sizeWarnings(policy)].map(
-        (text) => `Warning: ${named(text)}.`,
-      ),
+      warnings: [...(warn?.(file) ?? []), ...sizeWarnings(policy)].map((text) => `Warning: ${named(text)}.`),
     };
   });
   const files = reports.map(({ json }) => json);
@@ -85,11 +84,9 @@ export function withProblems(
 }
 
 /** After the move to a database, a habit or an old script edits the file that is left. An export is meant for an import. */
-function formerMasterWarnings({ path, policy }: FileEdit): string[] {
+function assertNoFormerMaster({ path, policy }: FileEdit): void {
+  if (isDatabaseUrl(path) || policy.get(['basedOn']) !== undefined) return;
   const fleetFile = join(dirname(path), 'fleet.toml');
-  if (isDatabaseUrl(path) || policy.get(['basedOn']) !== undefined || !existsSync(fleetFile)) return [];
-  const place = /^\s*policy\s*=[\s[]*["'](.*)/m.exec(readFileSync(fleetFile, 'utf8'))?.[1] ?? '';
-  return isDatabaseUrl(place)
-    ? [`${fleetFile} names a database, so this file is NOT in force there. Give that URL to --policy`]
-    : [];
+  if (policiesIn(fleetFile).some(isDatabaseUrl))
+    throw refused(`${fleetFile} names a database, so ${path} is not in force there. Give that URL to --policy`);
 }

@@ -29,6 +29,8 @@ import {
   type TestApp,
   testApp,
 } from '../../support/development-kms.js';
+import { MACHINE_KINDS } from '../../../src/cli/dev/platforms.js';
+import { DEVELOPMENT_KMS_IMAGE } from '../../../src/app/kms/simulated-evidence.js';
 import { portOf } from '../../support/recorded-kms.js';
 import { Replica } from '../../support/kms/replica.js';
 
@@ -79,8 +81,16 @@ it.each(['old', 'epochs'] as const)(
     const { mrAggregated, osImageHash } = await computeKmsMeasurement(workspace);
     await send((await advised()).replace(/<measurement.*?>/, mrAggregated).replace(/<hash.*?>/, osImageHash));
     expect(await checkKms(config, {})).toMatchObject({ status: 0 });
-    writeFileSync(roots, JSON.stringify(await bootstrap()));
-    await send(`register --roots ${roots} --evidence-url https://kms.example/roots.json`);
+    const [made, images] = [await bootstrap(), join(workspace.directory, 'known.json')];
+    writeFileSync(images, JSON.stringify({ [osImageHash]: MACHINE_KINDS.tdx.image(DEVELOPMENT_KMS_IMAGE).launches }));
+    const register = (file: object): Promise<string> => {
+      writeFileSync(roots, JSON.stringify(file));
+      return send(
+        `register --roots ${roots} --known-measurements ${images} --evidence-url https://kms.example/roots.json`,
+      );
+    };
+    await expect(register({ ...made, k256_pubkey: `02${'11'.repeat(32)}` })).rejects.toThrow('was not made for');
+    await register(made);
     await callFinish(onboard);
 
     const app = testApp('on a chain');

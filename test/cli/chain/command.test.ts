@@ -71,7 +71,10 @@ it('prepares and activates epochs, and revokes in every row, prepared ones too',
   const later = steppedPolicy(node.settings);
   const next = { ...IMAGE, mrAggregated: [MEASUREMENT], kmsDevice: [DEVICE], rootEpoch: 1 };
   await send('register', IMAGE);
-  await send('register', { ...next, roots: rootsFile(1), evidenceUrl: "https://kms.example/it's/$(false)" });
+  const root = { ...next, roots: rootsFile(1), evidenceUrl: "https://kms.example/it's/$(false)" };
+  for (const action of ['register', 'check'] as const) await refuses(action, root, 'add --insecure-unverified');
+  await refuses('register', { ...IMAGE, root: [root.roots] }, 'need its file in --roots', 'USAGE');
+  await send('register', { ...root, insecureUnverified: true });
   await expect(run('register', { rootEpoch: 1, activate: true })).rejects.toThrow('--activate needs');
   await send('register', { ...next, ...VERSION, appEpoch: 1, activate: true });
   expect(await later().authorizeApp(MACHINE, 'app_get_key')).toMatchObject({ epochs: { rootEpoch: 1, appEpoch: 1 } });
@@ -137,7 +140,8 @@ it('registers no file that names two root CAs', async () => {
   const roots = join(folder, 'roots.json');
   const register = (fields: object) => {
     writeFileSync(roots, JSON.stringify({ k256_pubkey: filled(2, 33), ...fields }));
-    return run('register', { rootEpoch: 1, roots, evidenceUrl: 'https://kms.example/root.json', ...IMAGE });
+    const evidenceUrl = 'https://kms.example/root.json';
+    return run('register', { rootEpoch: 1, roots, evidenceUrl, insecureUnverified: true, ...IMAGE });
   };
   for (const genuine of [one, { ca_cert: one.ca_cert }])
     expect((await register(genuine)).output).toContain(one.ca_pubkey);

@@ -69,11 +69,11 @@ export async function startGoverned(generation: ContractGeneration = 'epochs') {
     return call.decode(await node.chain.rpc('eth_call', { to, data: call.data }, 'latest'));
   }
 
-  /** The options that register a root whose keys consist of this byte. */
+  /** The options that register a root whose keys consist of this byte, and which therefore has no evidence. */
   function root(byte: number, rootEpoch = 1): ChainOptions {
     const roots = path(`root-${byte}.keys`);
     writeFileSync(roots, JSON.stringify({ ca_pubkey: filled(byte, 91), k256_pubkey: filled(byte, 33) }));
-    return { roots, rootEpoch, evidenceUrl: 'https://kms.example/root.json' };
+    return { roots, rootEpoch, evidenceUrl: 'https://kms.example/root.json', insecureUnverified: true };
   }
 
   return {

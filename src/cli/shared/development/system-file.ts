@@ -1,4 +1,4 @@
-import { existsSync } from 'node:fs';
+import { existsSync, realpathSync } from 'node:fs';
 import { homedir } from 'node:os';
 import { join } from 'node:path';
 import { z } from 'zod';
@@ -68,6 +68,11 @@ export const shellSystem = (): DevelopmentSystem | null => (inDevelopmentShell()
 /** The configuration of this shell's KMS. Says so, lest somebody take it for production. @throws CommandError USAGE */
 export function borrowKmsConfig(): string {
   const { directory } = selectedSystem('--config');
+  if (existsSync('fleet.toml') && realpathSync('.') !== realpathSync(directory))
+    throw new CommandError(
+      'USAGE',
+      '--config is missing, and this shell of `dstack dev` has another KMS than fleet.toml, so neither was asked. Name the one that you mean',
+    );
   if (existsSync(join(directory, 'disks')))
     throw new CommandError(
       'USAGE',

@@ -49,8 +49,9 @@ export function laptopAdditions(cas: PublicCas, vsockFolder: string): Required<A
       // LAPTOP_DSTACK names the command of another release.
       '/usr/local/bin/dstack': rewording(
         '"${LAPTOP_DSTACK:-/usr/bin/dstack}"',
-        { '--online': VENDOR_OPTIONS, '--strict': '--strict --accept simulated' },
+        { '--roots': '$vendors --roots', '--online': VENDOR_OPTIONS, '--strict': '--strict --accept simulated' },
         `export NODE_EXTRA_CA_CERTS=\${NODE_EXTRA_CA_CERTS-${TRUSTED_CAS}}
+if [ -z "\${LAPTOP_DSTACK:-}" ]; then vendors='${VENDOR_OPTIONS}'; fi
 if [ "$1" = relay ]; then export LD_PRELOAD=${VSOCK.shim} SHIM_LISTEN=${VSOCK.sockets}; fi`,
       ),
     },
