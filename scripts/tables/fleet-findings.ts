@@ -153,7 +153,7 @@ const PARTS: Readonly<Record<string, readonly Row[]>> = {
     },
     {
       codes: ['VERSION_ON_LEAKED_ROOT'],
-      text: "A version from after a leak has fetched only leaked keys. This sees only recent calls. Without a policy file or a replica's log, a note says that it was not checked.",
+      text: "A version from after a leak has fetched only leaked keys. This sees only recent calls. Without a policy file or a replica's log, `status` says that it was not checked.",
     },
     {
       codes: ['CLOCK'],
@@ -245,7 +245,11 @@ const PARTS: Readonly<Record<string, readonly Row[]>> = {
     },
     {
       codes: ['LOG_INCOMPLETE'],
-      text: 'The copy of an audit log [has a gap](docs/guides/audit-log.md#a-gap-in-a-fleets-copy), or [lacks its end](docs/guides/after-a-leak.md#which-versions-are-blocked). The command goes on, and `status` shows a gap as a note.',
+      text: 'The copy of an audit log [has a gap](docs/guides/audit-log.md#a-gap-in-a-fleets-copy), or [lacks its end](docs/guides/after-a-leak.md#which-versions-are-blocked). The command goes on, and `status` exits with 3.',
+    },
+    {
+      codes: ['POLICY_NOT_CHECKED'],
+      text: 'The commands cannot read what a contract or a third-party service allows. Check it yourself, and give `--without policy` to `status`, and to the last step after a leak.',
     },
     {
       codes: ['NO_ADMIN_PORT', 'LOG_NOT_SAVED', 'ROOT_NOT_FETCHED'],

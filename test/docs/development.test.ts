@@ -13,7 +13,7 @@ import { follow } from '../support/page.js';
 import { policyCommand, version } from '../support/policy-database.js';
 import { postgres } from '../support/postgres.js';
 
-const SOUND = /No (other )?problem was found/;
+const SOUND = /No problem was found/;
 
 it('a practice fleet follows its fleet.toml to a database, and comes through a restore', async (context) => {
   const [server, home] = [await postgres(context), homeFolder()];

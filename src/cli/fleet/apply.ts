@@ -48,7 +48,7 @@ export async function apply(run: Run): Promise<readonly string[]> {
   const { fleet } = run;
   const leakWarning = unrecordedLeakWarning(fleet);
   if (leakWarning !== null) run.say(leakWarning);
-  const pinWarnings = warnOfChangedPins(run);
+  warnOfChangedPins(run);
   await adoptRoots(run);
   const firstRoot = trustedRoots(fleet)[0] ?? (await makeFirstRoot(run));
   // Only a root that this command has made is registered in the policy. An adopted root is recorded without evidence.
@@ -71,17 +71,14 @@ export async function apply(run: Run): Promise<readonly string[]> {
   return [
     `The fleet matches ${fleet.path}. Applications reach it at ${picture.replicas.map(({ url }) => url).join(', ')}.`,
     ...whatWasNotChecked(picture),
-    ...about(judge(picture), 'upkeep', 'risk')
-      .filter(({ text }) => !pinWarnings.includes(text))
-      .map(({ text, command }) => `Warning: ${text}${command ? `. Run \`${command}\`` : ''}.`),
+    ...about(judge(picture), 'upkeep', 'risk').map(
+      ({ text, command }) => `Warning: ${text}${command ? `. Run \`${command}\`` : ''}.`,
+    ),
   ];
 }
 
-/**
- * Comes before any machine is described, since after a theft the new machines must come from the steps after a leak.
- * Returns the texts of the findings that it has printed.
- */
-function warnOfChangedPins(run: Run): string[] {
+/** Comes before any machine is described, since after a theft the new machines must come from the steps after a leak. */
+function warnOfChangedPins(run: Run): void {
   const { fleet } = run;
   const { leak, firstSafeEpoch } = recordsOf(fleet);
   const findings = pinFindings({
@@ -93,9 +90,7 @@ function warnOfChangedPins(run: Run): string[] {
     firstSafeEpoch,
     leak,
   });
-  const warnings = about([...findings], 'risk');
-  for (const found of warnings) warn(run, { ...found, text: `${found.text}.` });
-  return warnings.map(({ text }) => text);
+  for (const found of findings) if (found.code === 'PINS_CHANGED') warn(run, found);
 }
 
 /** Has the first machine make the first root. The other machines pin that root, so they can only be described afterwards. */

@@ -7,7 +7,7 @@ import type { CommandResult } from '../command-result.js';
 import { asCommandError } from '../run-command.js';
 import { apply } from './apply.js';
 import { backUp } from './backup/backup.js';
-import { about, type Finding, finding, linesOf, PersonMustAct, Stopped } from './finding.js';
+import { about, type Finding, finding, linesOf, PersonMustAct, POLICY, Stopped } from './finding.js';
 import { type FleetFile, readFleetFile } from '../shared/fleet-file/fleet-file.js';
 import { readMachines } from './folder/machines.js';
 import { rewriteFleetFile } from '../shared/fleet-folder/named-files.js';
@@ -82,18 +82,20 @@ function unlessLeakIsOpen(procedure: Procedure): Procedure {
   };
 }
 
-/** Reads fleet.toml, and sorts the values of --without into names of replicas, measurements of other KMSs and application ids. */
+/** Reads fleet.toml, and sorts the values of --without into names of replicas, measurements of other KMSs, application ids and the policy. */
 function runOf({ file, without: withoutValues }: FleetOptions, say: Run['say']): Run {
   const isMeasurement = (text: string): boolean => /^[0-9a-f]{64}$/.test(text);
   const fleet = readFleetFile(file);
   const names = new Set([...fleet.replicas, ...readMachines(fleet)].map(({ name }) => name));
   const isAppId = (text: string): boolean => /^[0-9a-f]{40}$/.test(text) && !names.has(text);
-  const without = withoutValues.filter((text) => !isMeasurement(text) && !isAppId(text));
+  const isPolicy = (text: string): boolean => text === POLICY && !names.has(text);
+  const without = withoutValues.filter((text) => !isMeasurement(text) && !isAppId(text) && !isPolicy(text));
   const run: Run = {
     fleet,
     without,
     otherKmss: withoutValues.filter(isMeasurement),
     withoutApps: withoutValues.filter(isAppId),
+    withoutPolicy: withoutValues.some(isPolicy),
     say: (line) => say(printable(line)),
   };
   // An unknown name is no error, since an earlier run of the same command may have retired that replica.

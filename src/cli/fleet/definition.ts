@@ -6,6 +6,8 @@ import type { RecoverOptions } from './backup/recover.js';
 
 const EXIT_STATUS =
   'Exit status: 0 done, 1 a problem, 2 used wrongly, 3 no answer, 4 you must act and then repeat the command.';
+const EXIT_STATUS_OF_REPORT =
+  'Exit status: 0 nothing is wrong or unchecked, 1 a problem, 2 used wrongly, 3 something could not be checked.';
 
 export function fleetCommand(): Command {
   const rotate = subcommand('rotate', 'prepare and activate the next root, or give one application new keys')
@@ -54,12 +56,12 @@ function subcommand(name: 'status' | 'apply' | 'backup' | 'rotate', description:
     .option('-f, --file <file>', 'the description of the fleet', 'fleet.toml')
     .option(
       '--without <name>',
-      'go on without a replica that is down or lost. With a measurement in place of a name, go on although the policy allows that KMS, which is not of this fleet. With an application id, go on although new replicas refuse a platform of it; may be repeated',
+      'go on without a replica that is down or lost. With a measurement in place of a name, go on although the policy allows that KMS, which is not of this fleet. With an application id, go on although new replicas refuse a platform of it. With `policy`, go on although the command cannot check the policy, since you do that; may be repeated',
       several,
       [],
     )
     .option('--json', 'print the result as JSON, and the steps to standard error', false)
-    .addHelpText('after', `\n${EXIT_STATUS}`)
+    .addHelpText('after', `\n${name === 'status' ? EXIT_STATUS_OF_REPORT : EXIT_STATUS}`)
     .action(async (options: RotateOptions & { json: boolean }) => {
       const [commands, { runCommand }] = await Promise.all([import('./commands.js'), import('../run-command.js')]);
       await runCommand(options.json, (io) =>

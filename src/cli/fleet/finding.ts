@@ -3,8 +3,8 @@ import { CommandError } from '../../lib/errors/command-error.js';
 
 /**
  * The facts about a fleet, in the order in which they must be corrected. A fact with no finding is verified. The last four
- * are not problems: they say what the operator may have chosen to risk, what was not checked, what else is worth knowing,
- * and where a command has stopped.
+ * stop no step: they say what is at risk, what was not checked, what else is worth knowing, and where a command has
+ * stopped. Only notes let `status` succeed.
  */
 export const FACTS = [
   'leak',
@@ -88,7 +88,6 @@ export const CODES = {
   UNKNOWN_KMS: ['risk', 'without'],
   VALUE_FROM_BEFORE_LEAK: ['risk', 'inspect'],
   LEAKED_TOKEN: ['risk', 'add-replicas'],
-  PINS_CHANGED: ['risk', 'inspect'],
   PEER_SILENT: ['risk', 'inspect'],
   DISK_FILLING: ['risk', 'inspect'],
   DISK_TOO_SMALL: ['risk', 'inspect'],
@@ -96,7 +95,10 @@ export const CODES = {
   NO_ADMIN_PORT: ['unchecked', 'without'],
   APPLICATIONS_UNKNOWN: ['unchecked', 'change-policy'],
   LOG_INCOMPLETE: ['unchecked', 'inspect'],
+  POLICY_NOT_CHECKED: ['unchecked', 'without'],
   NOT_CHECKED: ['unchecked', 'inspect'],
+
+  PINS_CHANGED: ['note', 'inspect'],
   NOTE: ['note', 'inspect'],
 
   ALLOW_KMS: ['step', 'change-policy'],
@@ -136,6 +138,8 @@ export interface Finding {
 
 export const APPLY = 'dstack fleet apply';
 export const BACKUP = 'dstack fleet backup';
+/** The subject of POLICY_NOT_CHECKED. With `--without policy`, the operator checks such a policy by other means. */
+export const POLICY = 'policy';
 export const DEPLOY_AGAIN = 'see "Deploy a machine again" in docs/guides/disaster-recovery.md';
 
 /**

@@ -12,6 +12,8 @@ export interface Run {
   readonly otherKmss?: readonly string[];
   /** Ids of the applications that new replicas may refuse where they have been served. */
   readonly withoutApps?: readonly string[];
+  /** True if the operator checks a policy that the commands cannot read. */
+  readonly withoutPolicy?: boolean;
   /** Announces a step before it is taken. */
   readonly say: (line: string) => void;
   /** Collects the findings that do not stop the command, for its result. */

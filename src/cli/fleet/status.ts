@@ -3,7 +3,7 @@
 import type { CommandResult } from '../command-result.js';
 import { table } from '../table.js';
 import { WORKING_FLEET_FACTS, writeServedRootCa } from './state/demand.js';
-import { about, factOf, type Finding, linesOf, sentencesOf } from './finding.js';
+import { about, factOf, type Finding, finding, linesOf, sentencesOf } from './finding.js';
 import { judge } from './judge/judge.js';
 import { isFolderBehindPolicy } from './judge/policy.js';
 import { withoutEffects } from './judge/effects.js';
@@ -21,7 +21,16 @@ export async function status(run: Run): Promise<CommandResult> {
   const picture = await withDetails(await observe(run));
   const findings = [...judge(await withPastLeaks(run, picture)), ...(await logGaps(run.fleet))];
   if (isFleetWorking(findings)) await writeServedRootCa(picture);
-  return reportOf(picture, findings);
+  return reportOf(
+    picture,
+    findings.map((one) => (isLeftOut(run, one) ? finding('NOTE', one.subject, one.text) : one)),
+  );
+}
+
+/** True if --without names what could not be checked, such as the policy, or a retired machine whose log is lost. */
+function isLeftOut({ without, withoutPolicy = false }: Run, one: Finding): boolean {
+  if (one.code === 'POLICY_NOT_CHECKED') return withoutPolicy;
+  return factOf(one) === 'unchecked' && without.includes(one.subject);
 }
 
 /** True if every replica is the right machine, answers, has the right policy and roots, and is ready. */
@@ -31,11 +40,6 @@ const showsOldFleetFile = (findings: readonly Finding[]): boolean =>
   findings.some(({ code }) => code === 'OLD_FLEET_FILE');
 /** A remark says what was not checked, or what else is worth knowing. */
 const isRemark = (one: Finding): boolean => factOf(one) === 'unchecked' || factOf(one) === 'note';
-/**
- * True for a finding that makes the command exit with status 1. A remark does not, nor does a risk that the operator
- * may have chosen.
- */
-const isProblem = (one: Finding): boolean => !isRemark(one) && factOf(one) !== 'risk';
 
 /**
  * Chooses the `dstack fleet` command that the operator should run next, or null if there is none. First come the
@@ -59,7 +63,9 @@ function nextFleetCommand({ replicas, newestServed, leak }: Picture, findings: r
 
 /** Builds the command's text, JSON and exit status. Only the text leaves out the findings that may follow from others. */
 function reportOf(picture: Picture, allFindings: readonly Finding[]): CommandResult {
-  const findings = allFindings.filter((one) => !isRemark(one));
+  const findings = allFindings.filter(({ code }) => code !== 'NOTE');
+  const isProblem = (one: Finding): boolean => !isRemark(one);
+  const isUnchecked = about(findings, 'unchecked').length > 0;
   const next = nextFleetCommand(picture, findings);
   const rows = picture.replicas.map(rowOf);
   const problems = findings.filter(isProblem).map(sentencesOf);
@@ -67,23 +73,20 @@ function reportOf(picture: Picture, allFindings: readonly Finding[]): CommandRes
   const text = [...tableOf(rows), '', ...notesOf(picture, shown)];
   if (shown.length < allFindings.length)
     text.push('Findings that may only follow from those below are left out. --json has them all.');
-  text.push(...(problems.length > 0 ? problemLines(picture, shown.filter(isProblem)) : noProblemLines(allFindings)));
+  if (problems.length > 0) text.push(...problemLines(picture, shown.filter(isProblem)));
+  else text.push(isUnchecked ? 'Not everything could be checked: see above.' : 'No problem was found.');
   const leakWarning = showsOldFleetFile(findings) ? null : unrecordedLeakWarning(picture.fleet);
   if (leakWarning !== null) text.push(leakWarning);
   if (next !== null) text.push(...nextCommandLines(picture, next, findings));
   return {
     text,
     json: { replicas: rows, problems, notes: notesOf(picture, allFindings), next, findings },
-    status: problems.length === 0 ? 0 : 1,
+    status: problems.length > 0 ? 1 : isUnchecked ? 3 : 0,
   };
 }
 
 function notesOf({ without }: Picture, findings: readonly Finding[]): string[] {
-  return [
-    ...without.map((name) => `${name} was left out.`),
-    ...linesOf(findings.filter(isRemark)),
-    ...about(findings, 'risk').map(({ text }) => `Warning: ${text}.`),
-  ];
+  return [...without.map((name) => `${name} was left out.`), ...linesOf(findings.filter(isRemark))];
 }
 
 /**
@@ -105,14 +108,6 @@ function nextCommandLines(picture: Picture, next: string, findings: readonly Fin
     ...(needsStep ? ['Take the step above before you run the next command.'] : []),
     `Next: ${next}`,
   ];
-}
-
-/**
- * The last lines of a report without problems. They claim less if a risk was reported, or if something was not checked.
- */
-function noProblemLines(findings: readonly Finding[]): string[] {
-  const verdict = about(findings, 'risk').length > 0 ? 'No other problem was found.' : 'No problem was found.';
-  return about(findings, 'unchecked').length > 0 ? ['Not everything could be checked: see above.', verdict] : [verdict];
 }
 
 function tableOf(rows: readonly ReturnType<typeof rowOf>[]): readonly string[] {

@@ -76,9 +76,10 @@ it('bars a version whose record was archived elsewhere, and reports the gap', { 
 
   // The archive has only the beginning of the last file.
   cpSync(path(`tape/${basename(last)}`), last);
-  expect(await operator.run('status')).toMatch(
+  expect(await operator.run('status', 3)).toMatch(
     /records of the log of a are not known.*Not everything could be checked/s,
   );
+  expect(await operator.run('status --without a')).toContain('records of the log of a are not known');
 });
 
 it('backs up, retires and bars a version after its archived record has left', { timeout: 300_000 }, async () => {

@@ -35,14 +35,14 @@ async function follow(command: string, change = (text: string) => text, status =
 }
 
 /** A KMS sees new blocks only as its allowance of requests permits, so the operator repeats the command as it says. */
-async function finish(command: string): Promise<string> {
+async function finish(command: string, expected = 0): Promise<string> {
   for (let repeats = 0; repeats < 5; repeats++) {
     const { status, text } = await operator.start(command);
     if (status === 4 && text.includes('not in force yet')) continue;
-    expect(status, text).toBe(0);
+    expect(status, text).toBe(expected);
     return text;
   }
-  return operator.run(command);
+  return operator.run(command, expected);
 }
 
 it('sets up two replicas', async () => {
@@ -85,7 +85,10 @@ it('leaves a leaked root, and brings no revoked image back', async () => {
   await follow('rotate --leaked');
   await practice.deploy('c', 'd');
   expect(await follow('rotate --leaked --activate')).not.toContain(image);
-  expect(await finish('rotate --leaked --activate')).toContain('Root epoch 2 is served');
+  expect(await finish('rotate --leaked --activate', 4)).toMatch(/Root epoch 2 is served.*--without policy/s);
+  await operator.run('rotate --leaked --activate --without policy');
+  expect(await operator.run('status', 3)).toContain('--without policy');
+  await operator.run('status --without policy');
   expect(await operator.run('rotate --leaked --revoke', 1)).toContain('nothing was revoked');
   expect(await operator.key(old)).toContain('self authorization failed');
 });

@@ -94,7 +94,7 @@ it('a later backup fetches the log of a machine that was down when a leaked root
 it("a colleague's earlier copy of a retired machine's log is known as partial", async () => {
   renameSync(at('audit/a'), at('whole'));
   renameSync(at('colleague/a'), at('audit/a'));
-  expect(await operator.run('status')).toContain('lacks the last audit records of a.');
+  expect(await operator.run('status', 3)).toContain('lacks the last audit records of a.');
   const command = `rotate --leaked --app ${ADDED} --to 2`;
   expect(await operator.run(command)).toContain('lacks the last audit records of a.');
   expect(globSync(at('unchecked-leak-*'))).toHaveLength(1);

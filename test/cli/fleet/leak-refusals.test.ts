@@ -2,7 +2,6 @@
 import { cpSync, existsSync, readFileSync, rmSync } from 'node:fs';
 import { join } from 'node:path';
 import { describe, expect, it } from 'vitest';
-import type { Finding } from '../../../src/cli/fleet/finding.js';
 import { keepJson } from '../../../src/cli/shared/fleet-folder/disk.js';
 import type { Leak } from '../../../src/cli/shared/fleet-folder/records.js';
 import { judge } from '../../../src/cli/fleet/judge/judge.js';
@@ -61,11 +60,12 @@ describe('rotate --leaked', () => {
     expect(existsSync(at('leak.json'))).toBe(true);
   });
 
-  it('says in a finding that no revocation was checked without a policy file', async () => {
+  it('ends without a policy file only when the operator has vouched for the revocations', async () => {
     const { run } = await soundFleet([LEAKED, CURRENT]);
-    const warnings: Finding[] = [];
-    await rotateAfterLeak({ ...run(), warnings }, true);
-    expect(warnings).toMatchObject([{ code: 'NOT_CHECKED', text: expect.stringContaining('Revoke every old KMS') }]);
+    await asksPerson(rotateAfterLeak(run(), true), 'repeat this command with --without policy');
+    expect(await rotateAfterLeak({ ...run(), withoutPolicy: true }, true)).toContainEqual(
+      expect.stringContaining('You have vouched'),
+    );
   });
 
   it('is the command of every finding about machines, since `apply` refuses until the root is replaced', async () => {

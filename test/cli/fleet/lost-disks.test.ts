@@ -80,7 +80,7 @@ it('warns of a disk that fills, stops nothing, and names commands that make room
   keepGrowth(keys, 1e13);
   await practice.deploy('a');
   expect(await operator.run('apply')).toContain('Warning: a: its audit log grows');
-  const said = await operator.run('status');
+  const said = await operator.run('status', 1);
   expect(said).toMatch(/not known when .* disk of b\..*fills its disk within a day.*retention of 400 days/s);
   const env = { ...process.env, DSTACK_KMS_ADMIN_TOKEN: readFileSync(newest('secrets/admin-*.token'), 'utf8').trim() };
   for (const command of /run `dstack (.+?)`\. Copy .+? Then run `dstack (.+?)`/.exec(said)?.slice(1) ?? [])
@@ -92,7 +92,7 @@ it("asks for a backup for today's holders, and takes no folder of another name f
   mkdirSync(join(practice.directory, 'backups/old'));
   onTestFinished(() => rmSync(join(practice.directory, 'backups/old'), { recursive: true }));
   writeFileSync(join(practice.directory, 'backups/old/backup.json'), '');
-  expect(await operator.run('status')).not.toMatch(/has no backup|last backup is/);
+  expect((await operator.start('status')).text).not.toMatch(/has no backup|last backup is/);
   operator.edit('"alice"', '"carol"');
   onTestFinished(() => operator.edit('"carol"', '"alice"'));
   expect(await operator.run('status', 1)).toContain('is for other holders');

@@ -246,7 +246,7 @@ it('the printed steps end the outage, and no revoked version gets a key', { time
 
   // A machine has lost its disk, and with it the end of its log.
   writeFileSync(join(practice.directory, 'machines/a/log-not-saved'), '');
-  const [, remedy = ''] = /run `dstack fleet (rotate --leaked .*?)`/.exec(await fleet.operator.run('status')) ?? [];
+  const [, remedy = ''] = /run `dstack fleet (rotate --leaked .*?)`/.exec(await fleet.operator.run('status', 3)) ?? [];
   await fleet.operator.run(remedy);
   expect((await fleet.operator.start('status')).text).not.toContain('The restored policy allowed');
 });

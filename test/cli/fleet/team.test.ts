@@ -101,13 +101,13 @@ it('a rotation takes at most four', async () => {
   expect(await keyAt('b')).toBe(key);
 });
 
-it("a colleague's status only warns, with a backup from before the activation or from before that root", async () => {
+it("a colleague's status asks for a backup, with a backup from before the activation or from before that root", async () => {
   const [, ...later] = globSync(at('backups/*')).toSorted();
   expect(later).toHaveLength(2);
   const aside = (folder: string): string => folder.replace('backups/', 'aside-');
   for (const folder of later.toReversed()) {
     renameSync(folder, aside(folder));
-    expect(await operator.run('status')).toMatch(/Warning: .*this folder's last backup/);
+    expect(await operator.run('status', 1)).toMatch(/PROBLEM: .*this folder's last backup.*Next: dstack fleet backup/s);
   }
   for (const folder of later) renameSync(aside(folder), folder);
 });

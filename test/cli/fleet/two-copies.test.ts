@@ -10,7 +10,7 @@ import {
   truncateSync,
   writeFileSync,
 } from 'node:fs';
-import { join } from 'node:path';
+import { dirname, join } from 'node:path';
 import { afterAll, expect, it, vi } from 'vitest';
 import { attestedPair, machineOf } from '../../../src/cli/dev/clients.js';
 import { hex } from '../../../src/lib/encoding/hex.js';
@@ -181,7 +181,8 @@ it('goes on after a confirmed rollback, and takes no epoch from before it for a 
   await refuses(`rotate --leaked --app ${APP.appId} --to 3 --without a`, /app epoch 3 has been in force.*give --to 4/);
   const [backup = ''] = globSync(join(practice.directory, 'backups/*/backup.json')).toSorted();
   truncateSync(backup, 100);
-  expect(await operator.run('status')).toContain(`${backup} is damaged`);
+  expect(await operator.run('status', 3)).toContain(`${backup} is damaged`);
+  renameSync(dirname(backup), join(practice.directory, 'damaged'));
   renameSync(`${record}.away`, record);
 });
 

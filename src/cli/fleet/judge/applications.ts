@@ -4,7 +4,7 @@ import { awaitedEpoch } from '../../../kms/reports/epoch-report.js';
 import { appList, type KeyHistory } from '../../../kms/reports/key-history.js';
 import { shellWord } from '../../shell-word.js';
 import type { FleetApplications } from '../state/applications.js';
-import { type Finding, finding } from '../finding.js';
+import { type Finding, finding, POLICY } from '../finding.js';
 import { hasDatabase } from '../../shared/fleet-file/fleet-file.js';
 import type { Picture } from '../state/picture.js';
 import { policyOptions } from '../../shared/fleet-file/policy-places.js';
@@ -162,11 +162,14 @@ function* leakedPinFindings(picture: Picture, { history, unread }: FleetApplicat
     const cause = file
       ? `this command failed to get the complete list of callers from the audit log of ${namesOf(withUnreadLog)}`
       : whyNoPolicy;
-    yield finding(
-      'NOT_CHECKED',
-      '',
-      `It is not known whether an allowed version of an application still pins a leaked root, since ${cause}. Check that yourself: a version's pin is key_provider_id in its app-compose.json. To replace such a version, ${HOW_TO_LEAVE}.`,
-    );
+    const text = `It is not known whether an allowed version of an application still pins a leaked root, since ${cause}. Check that yourself: a version's pin is key_provider_id in its app-compose.json. To replace such a version, ${HOW_TO_LEAVE}.`;
+    yield file === undefined && picture.unreadDatabase === null
+      ? finding(
+          'POLICY_NOT_CHECKED',
+          POLICY,
+          `${text} Then give \`dstack fleet status\` the option --without ${POLICY}.`,
+        )
+      : finding('NOT_CHECKED', '', text);
   }
   if (file === undefined) return;
   const suspects = versionsWithOnlyLeakedKeys(picture, history);

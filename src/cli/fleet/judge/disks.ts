@@ -1,4 +1,4 @@
-// Will each replica's disk hold its audit log? A forecast stops no step, and changes no exit status.
+// Will each replica's disk hold its audit log? A forecast stops no step.
 import { shellWord } from '../../shell-word.js';
 import { BACKUP, type Finding, finding } from '../finding.js';
 import { CURRENT_CA, HERE, logFolder } from '../../shared/fleet-folder/paths.js';

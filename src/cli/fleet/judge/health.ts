@@ -102,7 +102,7 @@ function relayedFindings(picture: Picture, replica: Administered, reported: Repo
  * reach. If this workstation finds that peer ready, the fault lies in the connection between the two.
  */
 function notCheckedFindings(
-  { machines, replicas, retired }: Picture,
+  { machines, replicas, retired, without }: Picture,
   replica: Administered,
   { peer, text }: ReportedFinding,
 ): Finding[] {
@@ -111,6 +111,7 @@ function notCheckedFindings(
   // A machine's list of peers is measured and cannot change. It is therefore no fault that it still names a retired
   // peer.
   if (retired.some(isThatPeer) && !machines.some(isThatPeer)) return [];
+  if (machines.some((one) => isThatPeer(one) && without.includes(one.name))) return [];
   const peers = replicas.filter((one) => one !== replica && isThatPeer(one));
   if (peers.some((one) => serves(one) && one.isReady)) {
     const advice = `${name}: it gets no epochs from ${peer}, although that replica serves, so it would miss a rollback. Check that ${name} can reach that address`;

@@ -86,7 +86,7 @@ function weakerFinding(records: Records, weaker: readonly Machine[], cause: stri
   return finding(
     'PINS_CHANGED',
     '',
-    `${cause}. Retiring a machine does not protect the roots on its disk, since its host can start it again under a forged policy. ${advice}`,
+    `${cause}. Retiring a machine does not protect the roots on its disk, since its host can start it again under a forged policy. ${advice}.`,
   );
 }
 

@@ -3,7 +3,7 @@
 import type { PolicyParts } from '../../../kms/policy/file/policy-format.js';
 import { shellWord } from '../../shell-word.js';
 import type { RolledBackApp } from '../state/app-epochs.js';
-import { type Finding, finding } from '../finding.js';
+import { type Finding, finding, POLICY } from '../finding.js';
 import type { Machine } from '../folder/machines.js';
 import { CURRENT_CA } from '../../shared/fleet-folder/paths.js';
 import { measurementsOf } from '../machines/machines.js';
@@ -150,16 +150,16 @@ function* differingPolicyFindings(files: readonly PolicyFile[], replicas: readon
 function* missingDigestFindings(picture: Picture, isCauseReported: boolean): Iterable<Finding> {
   // If another replica gets an answer, the fault lies with this replica. Otherwise the policy itself is unreachable.
   const code = replicasShowingPolicy(picture).length > 0 ? 'NOT_READY' : 'POLICY_SILENT';
-  for (const { name, policyDigest } of picture.replicas.filter(serves).filter(isAtLeast04)) {
-    if (policyDigest === '')
-      yield finding(
-        'NOT_CHECKED',
-        name,
-        `The policy of ${name} has no digest (a hash of its content), which is normal for a contract or a third-party policy service. So only the policy's address was compared, and not what the policy allows.`,
-      );
+  const replicas = picture.replicas.filter(serves).filter(isAtLeast04);
+  if (replicas.some(({ policyDigest }) => policyDigest === ''))
+    yield finding(
+      'POLICY_NOT_CHECKED',
+      POLICY,
+      `The policy has no digest (a hash of its content), which is normal for a contract or a third-party policy service. So only the policy's address was compared, and not what the policy allows. Check that yourself, on a chain with \`dstack chain check\`, and give \`dstack fleet status\` the option --without ${POLICY}.`,
+    );
+  for (const { name, policyDigest } of replicas)
     if (policyDigest === null && !isCauseReported)
       yield finding(code, name, `${name}: it gets no answer from its policy. Check that it can reach the policy`);
-  }
 }
 
 /** The measurements that these policies allow for a KMS, and that none of these machines has. */

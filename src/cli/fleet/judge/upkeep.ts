@@ -118,7 +118,11 @@ function lackOfLastBackup(roots: Picture['rootsInLastBackup']): string {
 function* backupFolderFindings(picture: Picture, replicas: readonly Administered[]): Iterable<Finding> {
   const { fleet, damagedBackups, leak, details } = picture;
   for (const file of damagedBackups)
-    yield finding('NOT_CHECKED', file, `${file} is damaged. It restores nothing, and its app epochs are not known.`);
+    yield finding(
+      'NOT_CHECKED',
+      file,
+      `${file} is damaged. It restores nothing, and its app epochs are not known. Put a holder's copy in its place, or move its folder out of backups/.`,
+    );
   const command = commandDuring(leak, BACKUP);
   const due = (text: string): Finding =>
     fleet.config.backup === null

@@ -18,7 +18,7 @@ export const UNREAD_POLICY =
 export const SEAL_NOTHING =
   'Tell the owners of all applications to seal no secret until the new root is active. The old replicas do not know of the leak, and the thief could open such a secret.';
 
-const MOVE_APPLICATIONS =
+export const MOVE_APPLICATIONS =
   'Deploy the gateway and then each application with the new root as their pin and with the addresses of the new replicas, on fresh disks and with new secrets. Before that, copy all data out of the running guests: see "Leave the leaked root" in docs/guides/after-a-leak.md.';
 
 /**
@@ -179,7 +179,8 @@ export function askToMoveApplications(
  * read the policy, and no audit records were missing.
  */
 export function closingWords(fleet: FleetFile): string[] {
-  if (fleet.policyFiles.length === 0) return [MOVE_APPLICATIONS, UNREAD_POLICY];
+  if (fleet.policyFiles.length === 0)
+    return ['The steps are finished. You have vouched for the revocations, which this command cannot check.'];
   if (recordsOf(fleet).uncheckedLeaks.length > 0)
     return ['The known versions are revoked, but audit records were missing: run `dstack fleet status`.'];
   return ['No machine and no version from before the leak is allowed any more.'];

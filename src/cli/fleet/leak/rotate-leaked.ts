@@ -5,7 +5,7 @@ import { revokeLeakedVersions } from '../../policy/changes.js';
 import { readPast, versionsBeforeRoot } from '../../policy/past.js';
 import { ensureBackup } from '../backup/backup.js';
 import { demandWorkingFleet, whatWasNotChecked, wholeFleet, wholeFleetIn } from '../state/demand.js';
-import { about, finding, PersonMustAct, stoppedAt } from '../finding.js';
+import { about, finding, PersonMustAct, POLICY, stoppedAt } from '../finding.js';
 import type { FleetFile } from '../../shared/fleet-file/fleet-file.js';
 import { readMachines } from '../folder/machines.js';
 import {
@@ -31,6 +31,7 @@ import {
   newRootSummaryLines,
   reportLostRoot,
   SEAL_NOTHING,
+  MOVE_APPLICATIONS,
   UNREAD_POLICY,
 } from './leak-advice.js';
 import { checkHandovers, retireOldMachines } from './leak-logs.js';
@@ -139,11 +140,11 @@ async function confirmFinished(run: Run): Promise<readonly string[]> {
   const picture = await withDetails(await demandWorkingFleet(run));
   const leakedPinFindings = judge(picture).filter(({ code }) => code === 'VERSION_ON_LEAKED_ROOT');
   if (leakedPinFindings.length > 0) throw new PersonMustAct(...leakedPinFindings);
-  noteUncheckedRevocations(run);
+  demandOwnRevocations(run, ['The leaked root is replaced.']);
   return [
     run.fleet.policyFiles.length > 0
       ? 'The steps after the last leak are finished.'
-      : `The leaked root is replaced. ${UNREAD_POLICY}`,
+      : 'The leaked root is replaced. You have vouched for the revocations, which this command cannot check.',
     ...whatWasNotChecked(picture),
     'For another leak, run `dstack fleet rotate --leaked`.',
   ];
@@ -285,14 +286,20 @@ async function finishLeakSteps(run: Run, { rootEpoch, versions }: Leak): Promise
   if (stillAllowed.length > 0 || onLeakedRoot.length > 0)
     throw askToMoveApplications(fleet, summary, stillAllowed, onLeakedRoot);
   const backupAdvice = await ensureBackup(run);
+  demandOwnRevocations(run, [...summary, backupAdvice, MOVE_APPLICATIONS]);
   await closeLeak(fleet, versions);
-  noteUncheckedRevocations(run);
   return [...summary, backupAdvice, ...closingWords(fleet)];
 }
 
-/** Without a policy file the steps end although nothing shows the revocations. A program learns that from this finding. */
-function noteUncheckedRevocations({ fleet, warnings }: Run): void {
-  if (fleet.policyFiles.length === 0) warnings?.push(finding('NOT_CHECKED', '', UNREAD_POLICY));
+/**
+ * Without a policy file nothing shows the revocations, so the steps end only when the operator has vouched for them.
+ * @param done the lines that say how far the steps have come
+ * @throws PersonMustAct
+ */
+function demandOwnRevocations({ fleet, withoutPolicy = false }: Run, done: readonly string[]): void {
+  if (fleet.policyFiles.length > 0 || withoutPolicy) return;
+  const step = `When all of those are revoked, repeat this command with --without ${POLICY}.`;
+  throw new PersonMustAct(finding('NOTE', '', done), finding('POLICY_NOT_CHECKED', POLICY, [UNREAD_POLICY, step]));
 }
 
 async function demandOnlyNewKmss(fleet: FleetFile): Promise<void> {

@@ -1,4 +1,6 @@
 // Lists the edits that an old copy of the policy lacks, as far as the fleet's folder and the replicas show them.
+import { aggregatedMeasurement } from '../../../attestation/wire/aggregated-measurement.js';
+import { hex } from '../../../lib/encoding/hex.js';
 import { shellWord } from '../../shell-word.js';
 import type { Code, Finding } from '../finding.js';
 import { rootFile } from '../../shared/fleet-folder/paths.js';
@@ -55,16 +57,28 @@ function* lostReplicas({ replicas }: Picture, { path, parts: { kms } }: PolicyFi
   }
 }
 
-function* lostRoots(
-  { fleet, replicas, firstSafeEpoch }: Picture,
-  { path, parts: { general } }: PolicyFile,
-): Iterable<LostEdit> {
+/**
+ * After the earlier edits, the policy lists the described replicas. Another maker of a root may be retired, so that
+ * root rests on the verification that this folder has recorded.
+ */
+function verificationOption({ fleet, replicas, roots }: Picture, epoch: number): string {
+  const maker = hex(aggregatedMeasurement(Buffer.from(roots[epoch]?.attestation ?? '', 'hex')));
+  const isListed = replicas.some((one) => !one.isAdopted && measurementsOf(one).includes(maker));
+  return isListed ? `--config ${shellWord(fleet.path)}` : '--insecure-unverified';
+}
+
+function* lostRoots(picture: Picture, { path, parts: { general } }: PolicyFile): Iterable<LostEdit> {
+  const { fleet, replicas, firstSafeEpoch } = picture;
   const served = Math.max(0, ...replicas.filter(serves).map(({ rootEpoch }) => rootEpoch));
   if (general === null || general.currentRootEpoch >= served) return;
   const edit = (words: string): string => `dstack policy ${words} --policy ${shellWord(path)}`;
   const commands: string[] = [];
   for (let epoch = general.rootEpochs.length; epoch <= served; epoch++)
-    commands.push(edit(`register-root ${shellWord(rootFile(fleet, epoch))} --root-epoch ${epoch}`));
+    commands.push(
+      edit(
+        `register-root ${shellWord(rootFile(fleet, epoch))} --root-epoch ${epoch} ${verificationOption(picture, epoch)}`,
+      ),
+    );
   // The activation follows these, so that this edit stays in the list until they have been run.
   const isLeaked = general.currentRootEpoch < firstSafeEpoch;
   if (isLeaked) commands.push(edit('move --all'));

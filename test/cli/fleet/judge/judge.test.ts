@@ -185,7 +185,7 @@ it.each([
   [{ daysLeft: 20 }, ['DISK_FILLING']],
   [{ daysLeft: 300, lackingBytes: 1n }, ['DISK_TOO_SMALL']],
   [undefined, ['NOTE']],
-])('the forecast %o is no problem, and gives %j', (forecast, codes) => {
+])('the forecast %o stops no step, and gives %j', (forecast, codes) => {
   const { auditForecast } = create(GetStatusResponseSchema, { auditForecast: forecast });
   const replicas = [replica('a', {}, { status: { ...statusWith(), auditForecast } })];
   expect(findingsOf(replicas).flatMap(({ code, text }) => (text.includes('audit log') ? code : []))).toEqual(codes);
@@ -199,6 +199,12 @@ it.each([
   const findings = [{ code: 'NOT_CHECKED', peer, text: peer }];
   const found = findingsOf([replica('a', {}, { findings }), replica('b')]);
   expect(found.filter(({ text }) => text.includes(peer)).map((one) => one.code)).toEqual([code]);
+});
+
+it('does not report a peer that is left out', () => {
+  const a = replica('a', {}, { findings: [{ code: 'NOT_CHECKED', peer: 'https://b', text: 'https://b' }] });
+  const found = findingsOf([a], { machines: [a, B], without: ['b'] });
+  expect(found.filter(({ text }) => text.includes('https://b'))).toEqual([]);
 });
 
 it('gives one finding for an unreachable replica, although its peers miss it too', () => {

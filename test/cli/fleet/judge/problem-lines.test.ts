@@ -95,6 +95,8 @@ it('lists the lost replicas and roots too, without which a renumbered policy wou
     'move',
     'activate-root',
   ]);
+  // No listed replica has made these roots.
+  expect(lines.filter((line) => line.includes('--insecure-unverified'))).toHaveLength(2);
 });
 
 const copyAt = (path: string) => ({ ...FILE, path, revision: AHEAD.revision, undone: null });

@@ -163,7 +163,8 @@ export class Policies {
 
   /** False if `send-policy` refuses. */
   send(master: string): boolean {
-    return spawnSync(SEND_POLICY, [master, this.served]).status === 0;
+    // A file with an old mistake is sent, and ends with status 1.
+    return spawnSync(SEND_POLICY, [master, this.served], { encoding: 'utf8' }).stdout.includes(`equals ${master}.`);
   }
 
   merge(): void {

@@ -76,7 +76,10 @@ async function attempt({ site, oracle, note }: World, errand: Errand) {
   await judge(status);
   // The guides must not hide that one of today's commands has stopped without advice.
   const findings = given ?? (IS_TODAYS || status === 0 ? [] : stepsOfGuides(errand, status, json.next));
-  return { status, findings, output: stderr + stdout };
+  // A doubt about a prepared root ends with its activation, which `status` names as the next command.
+  const last = status === 3 && typeof json.next === 'string' ? [json.next] : [];
+  const next = last.map((command) => ({ code: 'NEXT_COMMAND', subject: '', remedy: 'run', command }));
+  return { status, findings: [...findings, ...next], output: stderr + stdout };
 }
 
 /** Acts on the first finding that changes anything. The machines of one list are deployed together. */
@@ -92,7 +95,8 @@ async function follow(
     if (result === 'changed' && !isDeployment(finding)) break;
     const { remedy, subject, command = '' } = finding;
     const before = stateOf(errand);
-    if (remedy === 'run') {
+    // The holders have no other copy than that of this folder.
+    if (remedy === 'run' || (finding.code === 'NO_BACKUP' && command !== '')) {
       note('remedy run');
       const next = await runAdvised(errand, command);
       return next === null ? 'changed' : { next };

@@ -1,8 +1,11 @@
 // Carries out the remedies that name no command. None of them looks at the text of a finding.
 import { cpSync, readFileSync, rmSync } from 'node:fs';
 import { resolve } from 'node:path';
+import { aggregatedMeasurement } from '../../../../src/attestation/wire/aggregated-measurement.js';
+import { hex } from '../../../../src/lib/encoding/hex.js';
 import { SIDES } from './network.js';
 import { HAND_MADE, readPolicy, writePolicy } from './policies.js';
+import { IS_TODAYS } from './process.js';
 import type { Site } from './site.js';
 
 export interface Finding {
@@ -66,8 +69,11 @@ export const REMEDIES: Readonly<Record<string, Remedy>> = {
   },
   'change-policy': (errand, finding) => POLICY_EDITS[finding.code]?.(errand, finding),
   /** After a replica's warning, the operator looks its alarms and the policy service over. */
-  async inspect({ site }, { code, subject }) {
+  async inspect({ site, words, without }, { code, subject }) {
     const { policies } = site;
+    // Nobody has the missing records of a retired machine.
+    const isLogLost = ['LOG_INCOMPLETE', 'NOT_CHECKED'].includes(code) && site.recorded('retired').includes(subject);
+    if (isLogLost && words[0] === 'status') without.add(subject);
     if (code === 'VERSIONS_UNKNOWN') {
       rmSync(resolve(site.folder, subject));
       site.state.acknowledged++;
@@ -97,9 +103,8 @@ const POLICY_EDITS: Readonly<Record<string, Remedy>> = {
   },
   async REGISTER_ROOT({ site, forgetsStays }) {
     const epoch = registered(site);
-    const file = site.rootFiles[epoch];
-    if (file === undefined) return;
-    await site.editPolicy(`register-root ${file} --root-epoch ${epoch}`);
+    if (site.rootFiles[epoch] === undefined) return;
+    await site.editPolicy(registration(site, epoch, site.policies.inForce.kms?.mrAggregated ?? []));
     if (epoch > 0 && !forgetsStays) await site.editPolicy('stay');
   },
   WITHDRAW_ROOT: ({ site }) => isPending(site) && site.editPolicy(`withdraw-root --root-epoch ${registered(site) - 1}`),
@@ -122,13 +127,23 @@ const POLICY_EDITS: Readonly<Record<string, Remedy>> = {
     for (const command of [
       ...old.map((one) => `revoke-kms --measurement ${one}`),
       'move --all',
-      `register-root ${rootFiles[epoch]} --root-epoch ${epoch}`,
+      registration(site, epoch, kept),
       `activate-root --root-epoch ${epoch}`,
     ])
       await site.editPolicy(command, [draft]);
     writePolicy(policies.served, readPolicy(draft));
   },
 };
+
+/** The maker of a root may be lost and revoked before the operator gets to this step. */
+function registration(site: Site, epoch: number, listed: readonly (string | undefined)[]): string {
+  const file = String(site.rootFiles[epoch]);
+  const command = `register-root ${file} --root-epoch ${epoch}`;
+  if (!IS_TODAYS) return command;
+  const { attestation = '' } = JSON.parse(readFileSync(resolve(site.folder, file), 'utf8'));
+  const isListed = listed.includes(hex(aggregatedMeasurement(Buffer.from(attestation, 'hex'))));
+  return `${command} ${isListed ? '--config fleet.toml' : '--insecure-unverified'}`;
+}
 
 async function repeatLostEdits(site: Site): Promise<void> {
   for (const edit of site.state.lostEdits ?? []) await site.editPolicy(edit);
