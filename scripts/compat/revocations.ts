@@ -1,5 +1,5 @@
 // `revoked-*.json`, which releases store in a collateral cache since 0.4.0.
-import { cpSync, globSync, readFileSync, rmSync, writeFileSync } from 'node:fs';
+import { cpSync, globSync, mkdirSync, readFileSync, rmSync, writeFileSync } from 'node:fs';
 import { type Checkout, readJson } from './checkout.ts';
 import type { Observer } from './fleet.ts';
 import { ROOTS } from './services.ts';
@@ -10,6 +10,7 @@ export async function writeRevocations(release: Checkout): Promise<void> {
   const verdict = { ...(await release.load('UP_TO_DATE')), revoked: 'pck' };
   const set = await release.call('createDevelopmentCollateral', pki, { now: readJson('about.json').time }, verdict);
   writeFileSync('news.json', await release.call('collateralJson', set));
+  mkdirSync('news');
   await release.dstack(`collateral import news.json --cache-dir news ${ROOTS}`);
   cpSync('collateral-cache', 'revoked-cache', { recursive: true });
   for (const name of globSync('revoked-*.json', { cwd: 'news' })) cpSync(`news/${name}`, `revoked-cache/${name}`);

@@ -1,7 +1,7 @@
 import { execFileSync } from 'node:child_process';
 import { createHash, randomBytes } from 'node:crypto';
 import { once } from 'node:events';
-import { cpSync, globSync, readFileSync, rmSync, writeFileSync } from 'node:fs';
+import { cpSync, globSync, mkdirSync, readFileSync, rmSync, writeFileSync } from 'node:fs';
 import { createServer } from 'node:http';
 import type { AddressInfo } from 'node:net';
 import { join } from 'node:path';
@@ -114,6 +114,7 @@ async function writePeers(release: Checkout, meta: string): Promise<void> {
 }
 
 async function writeCaches(release: Checkout): Promise<void> {
+  mkdirSync('collateral-cache', { recursive: true });
   await release.dstack(
     `collateral import evidence/collateral.json --cache-dir collateral-cache --certificate-host *.development.invalid ${ROOTS}`,
   );

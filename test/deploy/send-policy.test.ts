@@ -217,12 +217,12 @@ it('mends a broken copy, and does not claim that the policy is in force', async 
   expect(JSON.parse(fs.readFileSync(copy, 'utf8'))).toEqual(withApp({}));
 });
 
-it('sends a revocation despite a mistake that the copy has already', async () => {
+it('sends a revocation despite a mistake that the copy has already, and fails for that mistake', async () => {
   const { master, copy, run, record, isAllowed } = await site();
   fs.writeFileSync(copy, JSON.stringify(withApp({ composeHashes: [NOBODY.composeHash, 'aa'] })));
   record();
   fs.writeFileSync(master, JSON.stringify(withApp({ composeHashes: ['aa'] })));
-  expect(run(SEND?.command)).toMatchObject({ status: 0, stderr: expect.stringContaining('must be hex of 32 bytes') });
+  expect(run(SEND?.command)).toMatchObject({ status: 1, stderr: expect.stringContaining('must be hex of 32 bytes') });
   expect(await isAllowed()).toBe(false);
 });
 
@@ -235,16 +235,16 @@ it("checks on the workstation if the service's machine cannot, and says so", asy
   expect(stderr).toMatch(/the machine of policy.example.com.* has no program that can check.*is not valid JSON/s);
 });
 
-it('without any dstack command, refuses conflict markers and calls other files unchecked', async () => {
-  const { at, master, run, record, editMaster } = await site();
+it('sends nothing without any dstack command', async () => {
+  const { at, copy, run, record, editMaster } = await site();
   record();
   fs.copyFileSync(join(root, 'deploy/policy/send-policy'), at('server/policy-service/send-policy'));
-  const send = () =>
-    run(SEND?.command.replace('"$CLONE"/deploy/policy', '"$SERVER"/policy-service'), { NODE: 'false' });
-  fs.writeFileSync(master, CONFLICT);
-  expect(send()).toMatchObject({ status: 1, stderr: expect.stringContaining('has conflict markers') });
+  const before = fs.readFileSync(copy);
   editMaster();
-  expect(send()).toMatchObject({ status: 0, stderr: expect.stringContaining('NOT CHECKED') });
+  const command = SEND?.command.replace('"$CLONE"/deploy/policy', '"$SERVER"/policy-service');
+  const refusal = { status: 1, stderr: expect.stringContaining('cannot be checked, so nothing was sent') };
+  expect(run(command, { NODE: 'false' })).toMatchObject(refusal);
+  expect(fs.readFileSync(copy)).toEqual(before);
 });
 
 it('with revisions, no advice leads back to older content', async () => {

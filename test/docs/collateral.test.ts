@@ -1,4 +1,4 @@
-import { mkdtempSync, rmSync, writeFileSync } from 'node:fs';
+import { mkdirSync, mkdtempSync, rmSync, writeFileSync } from 'node:fs';
 import { tmpdir } from 'node:os';
 import { join } from 'node:path';
 import { it, onTestFinished, vi } from 'vitest';
@@ -27,6 +27,8 @@ it('what one machine fetches verifies evidence on another', async () => {
     const found = answers.find(({ target }) => target === url);
     response.writeHead(found?.status ?? 404, found?.headers ?? {}).end(found?.body);
   };
+  // The service has created its cache.
+  mkdirSync(join(folder, 'cache'));
   const stop = await follow('docs/guides/collateral.md', {
     folder,
     own: {

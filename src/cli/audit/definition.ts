@@ -80,7 +80,7 @@ function exportCommand(): Command {
     .option('--since <time>', 'not before this time: ISO 8601, UTC unless it has a zone, or unix seconds')
     .option('--until <time>', 'before this time')
     .option('--partial', 'the oldest files have been moved away', false)
-    .addHelpText('after', EXIT_STATUS)
+    .addHelpText('after', `${EXIT_STATUS} It is 1 too if no record that was read has the application of --app-id.`)
     .action(async (directory: string | undefined, options: ExportOptions) => {
       const { exportAudit } = await import('./releases.js');
       process.exitCode = await exportAudit(directory, options, terminalIo());

@@ -131,16 +131,21 @@ export async function exportAudit(
     const [from, to] = [timeOf('--since', since), timeOf('--until', until)];
     if (from !== null && to !== null && from > to) throw new CommandError('USAGE', '--since is after --until');
     const app = appId === undefined ? '' : hex(readNamed('--app-id', () => readHex(appId, 4, 20)));
+    let isAppFound = app === '';
     const onRelease = (release: Release): void => {
+      if (!textOf(release['appId']).startsWith(app)) return;
+      isAppFound = true;
       const time = textOf(release['time']);
-      if (textOf(release['appId']).startsWith(app) && (from === null || time >= from) && (to === null || time < to))
-        output.out(printableJson(release));
+      if ((from === null || time >= from) && (to === null || time < to)) output.out(printableJson(release));
     };
     await onSource(path, place, output, async (source) => {
       const options = { isPartial: partial, since: from };
       if (await isProcessLog(source.path)) (await processReleases(source.path, options, warn)).forEach(onRelease);
       else await exportFolder(source, { ...options, onRelease }, warn);
     });
+    // A mistyped id must not pass for an application that has got nothing.
+    if (!isAppFound)
+      throw new CommandError('REFUSED', `the records that were read have no release to ${app}: check --app-id`);
   });
 }
 

@@ -5,6 +5,8 @@ import { pckAcceptance } from '../../verifier/collateral/pck-source.js';
 import { writeRevocationFile } from '../../verifier/collateral/revocation-files.js';
 import { Revocations } from '../../verifier/collateral/revocations.js';
 import { tdxRoots } from '../../attestation/roots/given-roots.js';
+import { VerifyInputError } from '../../lib/errors/verify-input-error.js';
+import { isDirectory } from '../../lib/files/read-file.js';
 import type { CommandIo } from '../command-io.js';
 import { acceptUnderAny } from '../online-sources.js';
 import { type CollateralExitCode, explicitRoots, reported } from './command.js';
@@ -23,6 +25,12 @@ export interface ImportOptions extends Omit<Destination, 'explicit'> {
 export function runCollateralImport(options: ImportOptions, io: CommandIo): Promise<CollateralExitCode> {
   return reported(io, async () => {
     const contents = await contentsOfFile(options.file, io);
+    // An import into a mistyped folder would bring no revocation into force.
+    if (!(await isDirectory(options.cacheDir)))
+      throw new VerifyInputError(
+        'USAGE',
+        `${options.cacheDir} is no folder: name the collateral_cache_dir of the service, or create the folder first`,
+      );
     await importContents(contents, { ...options, explicit: await explicitRoots(options.roots, io) }, io);
     return 0;
   });

@@ -37,9 +37,10 @@ export async function checkConfig(
     if (traces !== null) notes.push(`traces go to ${new URL(traces.url).origin}, which was not contacted`);
     notes.push(notTried(service, file === null ? '' : ` --config ${shellWord(file)}`));
     const { files } = document;
-    const read = files.length === 0 ? 'no file: everything at its default' : files.join(', ');
+    if (files.length === 0)
+      throw new CommandError('USAGE', `no configuration of the ${service} was found: name its file`);
     return {
-      text: [`OK  ${read}`, ...notes],
+      text: [`OK  ${files.join(', ')}`, ...notes],
       warnings: weakChoicesLines(weakChoices),
       json: { valid: true, files, notes, weak_choices: weakChoices },
     };

@@ -79,6 +79,7 @@ async function deleteArchived(call: AdminCall, folder: string, remote: RemoteLog
             `Nothing was deleted: ${folder} holds no finished file that this KMS still has. A KMS keeps the last file of each log. Bring the copy up to date and repeat this command; if that frees nothing, enlarge the disk or replace the KMS.`,
           ],
     json: { archived },
+    status: archived.length === 0 ? 1 : 0,
   };
 }
 

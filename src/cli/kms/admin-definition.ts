@@ -22,11 +22,17 @@ export function kmsAdminCommands(): readonly Command[] {
       .addHelpText('after', '\nExit status: 0 ready, 1 not ready, 2 used wrongly, 3 the KMS does not answer.')
       .action((options: AdminOptions) => administer(options, async (call) => (await commands()).getKmsStatus(call))),
     adminCommand('reload', 'read configuration and policy files again, and tell what has changed')
-      .addHelpText('after', '\nExit status: 0 done, 1 a file has a mistake, 2 used wrongly, 3 the KMS does not answer.')
+      .addHelpText(
+        'after',
+        '\nExit status: 0 done, 1 a file has a mistake or needs a restart, 2 used wrongly, 3 the KMS does not answer.',
+      )
       .action((options: AdminOptions) => administer(options, async (call) => (await commands()).reloadKms(call))),
     adminCommand('refused', 'machines that got no keys, with every reason and what the policy lacks')
       .argument('[app-id]', 'only applications whose id begins like this', '')
-      .addHelpText('after', EXIT_STATUS)
+      .addHelpText(
+        'after',
+        '\nExit status: 0 done, 1 no refused application has that id, 2 used wrongly, 3 the KMS does not answer.',
+      )
       .action((appId: string, options: AdminOptions) =>
         administer(options, async (call) => (await import('./refused.js')).listRefused(call, appId)),
       ),
@@ -128,7 +134,7 @@ function minutes(text: string): number {
 const ACKNOWLEDGE_HELP = `
 Without --alarm, --archived or --clock, the command lists the alarms and changes nothing.
 
-Exit status: 0 done, 1 refused or an alarm is listed, 2 used wrongly, 3 the KMS does not answer.`;
+Exit status: 0 done, 1 refused, an alarm is listed or nothing was deleted, 2 used wrongly, 3 the KMS does not answer.`;
 
 export function acknowledgeCommand(): Command {
   return adminCommand(

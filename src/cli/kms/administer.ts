@@ -45,7 +45,7 @@ function handoverText({ handover, handoverSecondsLeft: left }: GetStatusResponse
   return left > 0 ? `window open for ${left} s, to KMSs of the policy` : 'window closed: no KMS gets the root keys';
 }
 
-/** `dstack kms reload`. The exit status is 1 when a file has a mistake. */
+/** `dstack kms reload`. The exit status is 1 when a file has a mistake, or a change is not in force. */
 export async function reloadKms(call: AdminCall): Promise<CommandResult> {
   const report = await call(Admin.method.reload);
   const { changes, needRestart, problems, epochProblems } = withFields(report, 'problems');
@@ -63,7 +63,7 @@ export async function reloadKms(call: AdminCall): Promise<CommandResult> {
       problems,
       ...(epochProblems.length === 0 ? {} : { epoch_problems: epochProblems }),
     },
-    status: problems.length === 0 && epochProblems.length === 0 ? 0 : 1,
+    status: [needRestart, problems, epochProblems].every(({ length }) => length === 0) ? 0 : 1,
   };
 }
 

@@ -21,6 +21,8 @@ export async function listRefused(call: AdminCall, appId: string): Promise<Comma
         ? [`No ${appId === '' ? 'machine' : 'such application'} was refused since the KMS started.`]
         : text,
     json: { refusals: refused.map(sentJson) },
+    // A mistyped id must not pass for an application without trouble.
+    status: prefix !== '' && refused.length === 0 ? 1 : 0,
   };
 }
 

@@ -157,7 +157,7 @@ describe('audit export', () => {
   it.each<[ExportOptions, number, number]>([
     [{ appId: `0X${APP.toUpperCase()}` }, 0, 5],
     [{ appId: APP.slice(0, 8) }, 0, 5],
-    [{ appId: 'cd'.repeat(20) }, 0, 0],
+    [{ appId: 'cd'.repeat(20) }, 1, 0],
     [{ appId: '' }, 2, 0],
     [{ appId: 'ab'.repeat(32) }, 2, 0],
     [{ since: '1700000000' }, 0, 5],

@@ -51,6 +51,9 @@ it('the audit commands read and verify the log through the admin port', async ()
   vi.stubEnv('DSTACK_KMS_ADMIN_TOKEN', token);
   onTestFinished(() => void vi.unstubAllEnvs());
   expect(JSON.parse((await verify()).out.join())).toMatchObject({ whole: true, releases: 1_501, unsigned: null });
+  expect(await printed((io) => exportAudit(undefined, { ...place, appId: 'abcdabcd' }, io))).toMatchObject({
+    status: 1,
+  });
   const exported = await printed((io) => exportAudit(kms.path('copy'), { ...place, appId: hex(APP.appId) }, io));
   expect(exported).toEqual({ status: 0, out: [containing('"GetKey"')], err: '' });
   for (const lines of ['1', '1400']) {
@@ -115,7 +118,8 @@ it('a copy grows by bounded pages wherever it is interrupted, and only a whole c
 
   expect((await acknowledge(kms.call, { archived: copy })).text).toEqual([containing('has deleted')]);
   expect(filesOf(own)).toEqual(files.slice(-1));
-  expect((await acknowledge(kms.call, { archived: copy })).text).toEqual([containing('Nothing was deleted')]);
+  const nothing = { status: 1, text: [containing('Nothing was deleted')] };
+  expect(await acknowledge(kms.call, { archived: copy })).toMatchObject(nothing);
   const named = expect.arrayContaining([containing('deleted as archived')]);
   expect(await verified(kms, copy)).toMatchObject({ status: 0, out: named });
   // The token alone must not make records vanish unnoticed.

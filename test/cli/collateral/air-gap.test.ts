@@ -1,10 +1,11 @@
-import { existsSync, mkdtempSync, readdirSync, readFileSync, writeFileSync } from 'node:fs';
+import { mkdtempSync, readdirSync, readFileSync, writeFileSync } from 'node:fs';
 import { readFile } from 'node:fs/promises';
 import { tmpdir } from 'node:os';
 import { join } from 'node:path';
 import { afterAll, beforeAll, describe, expect, it } from 'vitest';
 import { runCollateralFetch, type FetchOptions } from '../../../src/cli/collateral/fetch.js';
-import { type ImportOptions, runCollateralImport } from '../../../src/cli/collateral/import.js';
+import type { ImportOptions } from '../../../src/cli/collateral/import.js';
+import { importIntoCache } from '../../support/collateral-import.js';
 import { runCollateralShow } from '../../../src/cli/collateral/show.js';
 import type { KmsApp } from '../../../src/app/kms/kms.js';
 import type { EvidenceSource } from '../../../src/attestation/evidence/evidence-source.js';
@@ -181,7 +182,7 @@ const importing = (
   more: Partial<ImportOptions> = {},
   world = io(),
 ): Promise<number> =>
-  runCollateralImport({ file: file(content), cacheDir, roots, certificateHosts: [host], ...more }, world);
+  importIntoCache({ file: file(content), cacheDir, roots, certificateHosts: [host], ...more }, world);
 
 describe('collateral of vTPMs and SEV-SNP machines', () => {
   it('does not replace a newer list in a recording', async () => {
@@ -291,7 +292,7 @@ describe('collateral of vTPMs and SEV-SNP machines', () => {
   ])('is not imported, none of it, when there is %s', async (_name, refused) => {
     const cacheDir = newPath('cache');
     expect(await refused(cacheDir)).toBe(1);
-    expect(existsSync(cacheDir)).toBe(false);
+    expect(readdirSync(cacheDir)).toEqual([]);
   });
 
   it('leaves what is there when it is refused, for being older too', async () => {

@@ -1,8 +1,8 @@
-import { existsSync, readFileSync } from 'node:fs';
+import { existsSync, readdirSync, readFileSync } from 'node:fs';
 import { join } from 'node:path';
 import { describe, expect, test } from 'vitest';
 import { runCollateralFetch } from '../../../src/cli/collateral/fetch.js';
-import { runCollateralImport } from '../../../src/cli/collateral/import.js';
+import { importIntoCache } from '../../support/collateral-import.js';
 import { collateralRequestOf } from '../../../src/attestation/dcap/pck-chain.js';
 import { quoteIn } from '../../../src/cli/collateral/request.js';
 import { runCollateralShow } from '../../../src/cli/collateral/show.js';
@@ -134,7 +134,7 @@ describe('for a machine with GPUs', () => {
   async function imported(name: string): Promise<string> {
     const importing = io(clock());
     const options = { file: at(name), cacheDir: at('cache'), roots: roots(), certificateHosts: [] };
-    return (await runCollateralImport(options, importing)) === 0 ? 'imported' : importing.errors.join();
+    return (await importIntoCache(options, importing)) === 0 ? 'imported' : importing.errors.join();
   }
 
   test('a cache directory is filled by import, refreshed by fetch, and never set back', async () => {
@@ -175,6 +175,6 @@ describe('for a machine with GPUs', () => {
       file('wrong.json', recordingJson([...all, wrong]));
       expect(await imported('wrong.json')).toContain(code);
     }
-    expect(existsSync(at('cache'))).toBe(false);
+    expect(readdirSync(at('cache'))).toEqual([]);
   });
 });

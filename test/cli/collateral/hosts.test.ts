@@ -3,7 +3,7 @@ import { join } from 'node:path';
 import { expect, it } from 'vitest';
 import { collateralJson } from '../../../src/attestation/dcap/collateral-format.js';
 import { runCollateralFetch } from '../../../src/cli/collateral/fetch.js';
-import { runCollateralImport } from '../../../src/cli/collateral/import.js';
+import { importIntoCache } from '../../support/collateral-import.js';
 import { runCollateralShow } from '../../../src/cli/collateral/show.js';
 import { pccsOf, tdxHost, withoutChain } from '../../support/attestation/tdx-hosts.js';
 import { dstack } from '../../support/bin/run-dstack.js';
@@ -45,7 +45,7 @@ async function pccs(): Promise<string> {
 }
 
 const importing = (path: string, world = io()) =>
-  runCollateralImport({ file: path, cacheDir: join(directory, 'cache'), roots: [root], certificateHosts: [] }, world);
+  importIntoCache({ file: path, cacheDir: join(directory, 'cache'), roots: [root], certificateHosts: [] }, world);
 
 it('waits for a PCCS that limits the requests for certificates', async () => {
   const fake = await startFakeServer();

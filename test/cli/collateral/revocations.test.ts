@@ -9,7 +9,7 @@ import { collateralJson } from '../../../src/attestation/dcap/collateral-format.
 import { parseTcbInfo } from '../../../src/attestation/dcap/tcb-info.js';
 import { contentsOfFile } from '../../../src/cli/collateral/contents.js';
 import { runCollateralFetch } from '../../../src/cli/collateral/fetch.js';
-import { runCollateralImport } from '../../../src/cli/collateral/import.js';
+import { importIntoCache } from '../../support/collateral-import.js';
 import { directorySources } from '../../../src/cli/collateral/directory-sources.js';
 import { hex } from '../../../src/lib/encoding/hex.js';
 import { messageChain } from '../../../src/lib/errors/base.js';
@@ -61,7 +61,7 @@ async function service(served: readonly QuoteCollateral[], more: Partial<SourceP
 }
 
 const imported = (set: QuoteCollateral) =>
-  runCollateralImport(
+  importIntoCache(
     { file: file('new.json', collateralJson(set)), cacheDir: cache(), roots: [root], certificateHosts: [] },
     io(),
   );

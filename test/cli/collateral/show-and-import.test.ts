@@ -4,6 +4,7 @@ import { describe, expect, it } from 'vitest';
 import { collateralKey, type QuoteCollateral } from '../../../src/attestation/collateral.js';
 import { collateralJson, parseCollateralJson } from '../../../src/attestation/dcap/collateral-format.js';
 import { runCollateralImport } from '../../../src/cli/collateral/import.js';
+import { importIntoCache } from '../../support/collateral-import.js';
 import { runCollateralShow } from '../../../src/cli/collateral/show.js';
 import { recordingJson } from '../../../src/attestation/recording.js';
 import { certificatePem } from '../../../src/lib/x509/pem.js';
@@ -61,7 +62,7 @@ describe('dstack collateral show', () => {
     const recording = file('recording.json', JSON.stringify(answers));
     expect(await runCollateralShow({ file: recording, cacheDir: null, roots: [root] }, io())).toBe(0);
     const cacheDir = join(directory, 'cache');
-    expect(await runCollateralImport({ file: recording, cacheDir, roots: [root], certificateHosts: [] }, io())).toBe(0);
+    expect(await importIntoCache({ file: recording, cacheDir, roots: [root], certificateHosts: [] }, io())).toBe(0);
     expect(await runCollateralShow({ file: null, cacheDir, roots: [root] }, io())).toBe(0);
     writeFileSync(join(cacheDir, `${collateralKey({ ...WANTED, ca: 'processor' })}.json`), '{');
     const world = io();
@@ -93,7 +94,7 @@ describe('dstack collateral show', () => {
 
 describe('dstack collateral import', () => {
   const importing = (collateral: QuoteCollateral, cacheDir: string) =>
-    runCollateralImport(
+    importIntoCache(
       { file: file('c.json', collateralJson(collateral)), cacheDir, roots: [root], certificateHosts: [] },
       io(),
     );
@@ -118,10 +119,6 @@ describe('dstack collateral import', () => {
       signedCollateral(NOW - DAY),
     );
   });
-
-  it('says when the directory cannot be written', async () => {
-    expect(await importing(signedCollateral(), join(file('not a directory', ''), 'cache'))).toBe(2);
-  });
 });
 
 const LONG_CHAIN = {
@@ -137,6 +134,13 @@ it.each([
 ])('imports no recording %s', async (_name, answers, status, reason) => {
   const world = io();
   const options = { file: file('c.json', recordingJson(answers)), cacheDir: join(directory, 'cache') };
-  expect(await runCollateralImport({ ...options, roots: [root], certificateHosts: [] }, world)).toBe(status);
+  expect(await importIntoCache({ ...options, roots: [root], certificateHosts: [] }, world)).toBe(status);
   expect(world.errors).toEqual([expect.stringMatching(reason)]);
+});
+
+it('imports into no folder that does not exist, and creates none', async () => {
+  const options = { file: file('c.json', collateralJson(signedCollateral())), roots: [root], certificateHosts: [] };
+  for (const cacheDir of [join(directory, 'mistyped'), join(file('not a directory', ''), 'cache')])
+    expect(await runCollateralImport({ ...options, cacheDir }, io())).toBe(2);
+  expect(readdirSync(directory)).not.toContain('mistyped');
 });

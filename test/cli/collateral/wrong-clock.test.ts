@@ -4,7 +4,7 @@ import { collateralKey, type QuoteCollateral } from '../../../src/attestation/co
 import { collateralJson } from '../../../src/attestation/dcap/collateral-format.js';
 import { type RecordedAnswer, recordingJson } from '../../../src/attestation/recording.js';
 import { runCollateralFetch } from '../../../src/cli/collateral/fetch.js';
-import { runCollateralImport } from '../../../src/cli/collateral/import.js';
+import { importIntoCache } from '../../support/collateral-import.js';
 import { createDevelopmentGpus } from '../../../src/simulator/gpu/gpus.js';
 import { developmentRoots } from '../../../src/simulator/roots.js';
 import { vendorAnswers } from '../../../src/simulator/vendor-answers.js';
@@ -50,7 +50,7 @@ it('import keeps the lists of a set whose signer is revoked, until a successor s
   const revoked = datedCollateral(NOW, {}, 'tcb-signer');
   file(`${collateralKey(WANTED)}.json`, collateralJson(revoked));
   const imported = (set: QuoteCollateral) =>
-    runCollateralImport(
+    importIntoCache(
       { file: file('new.json', collateralJson(set)), cacheDir: directory, roots: [root], certificateHosts: [] },
       io(NOW),
     );
@@ -72,6 +72,6 @@ it.each([
   keepsNewer((world) => {
     const roots = anchors.map((der, i) => file(`${i}.der`, der));
     const options = { roots, cacheDir: join(directory, 'cache'), certificateHosts: ['google.invalid'] };
-    return runCollateralImport({ ...options, file: file('new.json', recordingJson(answersAt(world.now()))) }, world);
+    return importIntoCache({ ...options, file: file('new.json', recordingJson(answersAt(world.now()))) }, world);
   }),
 );

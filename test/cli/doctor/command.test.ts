@@ -242,6 +242,7 @@ describe('collateral', () => {
       'intel.json',
       recordingJson(vendorAnswers(SEED, { now: clock() }).filter(({ url }) => url.includes('pccs'))),
     );
+    mkdirSync(cache);
     const imported = await dstack(['collateral', 'import', intel, '--cache-dir', cache, '--root', at('tdx-root.pem')]);
     expect(imported.status, imported.stderr).toBe(0);
     const { statuses, says } = await doctor({ config });

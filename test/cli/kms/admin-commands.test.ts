@@ -36,6 +36,8 @@ describe('the commands for a running KMS', () => {
     expect(await at('reload')).toEqual([0, 'Nothing has changed.\n']);
     const configured = JSON.parse(readFileSync(configFile, 'utf8')) as { readonly core: object };
     writeFileSync(configFile, JSON.stringify({ ...configured, core: { ...configured.core, site_name: 'x' } }));
+    expect(await at('reload')).toEqual([1, 'needs a restart: core.site_name\n']);
+    expect(await at('refused', 'abcd')).toEqual([1, expect.stringContaining('No such application')]);
     writeFileSync(workspace.policyFile, 'half a fi');
     const [status, output] = await at('reload', '--json');
     expect([status, JSON.parse(output)]).toEqual([
