@@ -48,13 +48,21 @@ async function verifyArguments(directory: string): Promise<string[]> {
     return name;
   };
   const reportData = randomBytes(64);
+  const { composeHash, osImageHash, kmsRoots } = EXPECTED;
+  const expected = {
+    version: 1,
+    composeHashes: [composeHash],
+    osImages: [osImageHash],
+    kmsRoots: kmsRoots.anyOf,
+    strict: true,
+  };
   return [
     ['verify', written('evidence.bin', encodeAttestation(await machine.attest(reportData)))],
     ['--collateral', written('collateral.json', recordingJson(vendorAnswers(seed, { now: Date.now() / 1000 })))],
     ['--root', written('root.pem', certificatePem(machine.root))],
     ['--report-data', reportData.toString('hex')],
-    ['--app-id', EXPECTED.composeHash.slice(0, 40)],
-    ['--os-image', EXPECTED.osImageHash],
+    ['--expect', written('expect.json', JSON.stringify(expected))],
+    ['--accept', 'simulated'],
   ].flat();
 }
 

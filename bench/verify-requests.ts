@@ -14,6 +14,7 @@ export const seed = new Uint8Array(32).fill(1);
 const composeHash = new Uint8Array(32).fill(0xc0);
 // Upstream's Verifier of 0.6.0 reads no later version of the image's document.
 const { osImageHash, tdx: vmConfig } = developmentOsImage(seed, 3);
+const KMS_ROOT = 'c5'.repeat(91);
 export const machine = createDevelopmentTdx({
   seed,
   clock: () => Date.now() / 1000,
@@ -21,7 +22,7 @@ export const machine = createDevelopmentTdx({
     appId: composeHash.subarray(0, 20),
     composeHash,
     instanceId: new Uint8Array(20).fill(0x10),
-    keyProvider: { name: 'kms', id: 'c5'.repeat(91) },
+    keyProvider: { name: 'kms', id: KMS_ROOT },
     storageFs: 'zfs',
   },
   imageHash: osImageHash,
@@ -30,7 +31,7 @@ export const machine = createDevelopmentTdx({
 export const EXPECTED = {
   composeHash: hex(composeHash),
   osImageHash: hex(osImageHash),
-  strict: true,
+  kmsRoots: { anyOf: [KMS_ROOT] },
   accept: ['simulated'],
 };
 
@@ -81,7 +82,7 @@ function inJson(name: string, response: (attestation: Attestation, challenge: st
         challenge,
         compose_hash: EXPECTED.composeHash,
         os_image_hash: EXPECTED.osImageHash,
-        strict: true,
+        kms_roots: { any_of: EXPECTED.kmsRoots.anyOf },
         accept: EXPECTED.accept,
       }),
     isAccepted: (answer) => answer.includes('{"accepted":true,'),

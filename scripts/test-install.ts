@@ -77,8 +77,12 @@ async function tryOut(folder: string, dstack: string, more?: (folder: string, ke
       key: string;
     };
     assert.match(key, /^[0-9a-f]{64}$/);
-    const files = '--compose dev/agent/app-compose.json --collateral dev/collateral.json --root dev/tdx-root.pem';
-    assert.match(sh(folder, `${dstack} verify ${agentUrl} ${files}`), /^SIMULATED, application as expected/);
+    const files =
+      '--expect dev/clients/expect.json --collateral dev/collateral.json --known-measurements dev/images.json --root dev/tdx-root.pem --accept simulated';
+    assert.match(
+      sh(folder, `${dstack} verify ${agentUrl} ${files}`),
+      /^SIMULATED, application, operating system and KMS as expected/,
+    );
     more?.(folder, key);
   } finally {
     dev.kill();

@@ -72,7 +72,7 @@ _verify_as() {
   local id=()
   # Only a machine with its keys from a KMS measures the id of app.json on every OS image. The compose hash names the others.
   if [[ $(jq -r .key_provider "$1/app.json") == kms ]]; then id=(--app-id "$(jq -r .app_id "$1/app.json")"); fi
-  dstack verify "${@:2}" --strict --compose "$1/shared/app-compose.json" "${id[@]}" \
+  dstack verify "${@:2}" --compose "$1/shared/app-compose.json" "${id[@]}" \
     --os-image "${IMAGE:?}" --gcp-project "${PROJECT:?}" "${VERIFY[@]}"
 }
 

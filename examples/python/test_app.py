@@ -49,8 +49,9 @@ class AppTest(unittest.TestCase):
         self.assertEqual(self.get("/sign?message=hello", "a guess")[0], 403)
 
     def test_is_accepted_by_a_verifier(self) -> None:
-        # This tests only the endpoint. To decide whether to trust a server, add --strict --expect expect.json.
-        command = ["dstack", "verify", f"https://127.0.0.1:{self.port}", "--connection", "--dev"]
+        folder = os.environ.get("DSTACK_DEV_DIR", os.path.expanduser("~/.dstack-dev"))
+        expect = os.path.join(folder, "clients", "expect.json")
+        command = ["dstack", "verify", f"https://127.0.0.1:{self.port}", "--expect", expect, "--dev"]
         verdict = subprocess.run(command, capture_output=True, text=True, check=False)
         self.assertEqual(verdict.returncode, 0, verdict.stdout + verdict.stderr)
 

@@ -1,4 +1,4 @@
-// Asks a Verifier service for a strict verdict on an application. The exit status is 0 only if it is accepted.
+// Asks a Verifier service for a verdict on an application. The exit status is 0 only if it is accepted.
 package main
 
 import (
@@ -104,7 +104,6 @@ func verifyOnce(verifier, application, mark, gpus string, expectFile []byte, acc
 		"challenge":          challenge,
 		"expect_file":        string(expectFile),
 		"server_certificate": hex.EncodeToString(certificate),
-		"strict":             true,
 		"accept":             append([]string{}, accept...), // A nil slice would be sent as null.
 	})
 	if err != nil {

@@ -1,4 +1,4 @@
-"""Asks a Verifier service for a strict verdict on an application. The exit status is 0 only if it is accepted.
+"""Asks a Verifier service for a verdict on an application. The exit status is 0 only if it is accepted.
 
 usage: verify.py <https URL of the application> <expect.json> [<finding to accept> ...]
 """
@@ -74,7 +74,6 @@ def verify_once(application: str, mark: bytes, gpus: str, expect_file: str, acce
         "challenge": challenge,
         "expect_file": expect_file,
         "server_certificate": certificate.hex(),
-        "strict": True,
         "accept": accept,
     }
     # Unlike urllib, http.client ignores http_proxy. A proxy could forge the verdict.

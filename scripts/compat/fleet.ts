@@ -54,8 +54,10 @@ export async function readFleet(checkout: Checkout, observer: Observer): Promise
     }
     const { roots, collateral, knownMeasurements } = verification;
     const trust = `--root ${roots[0]} --collateral ${collateral} --known-measurements ${knownMeasurements}`;
-    const accept = readJson('project/expect.json').strict ? ' --accept simulated' : '';
-    const { checks } = await observer.command('verify --expect', `project/expect.json ${agentUrl} ${trust}${accept}`);
+    const { checks } = await observer.command(
+      'verify --expect',
+      `project/expect.json ${agentUrl} ${trust} --accept simulated`,
+    );
     for (const { name, tier } of checks) observer.value(`verdict with expect.json, ${name}`, tier);
     const { kmsRoots, osImages } = readJson('project/expect.json');
     const again = `project/compose.yaml --root-ca ${kmsRoots[0]} --os-image ${osImages[0]}`;

@@ -64,7 +64,7 @@ export async function readGcpFiles(checkout: Checkout, observer: Observer): Prom
   const { time, challenge, osImage, pcr0 } = readJson(`${EVIDENCE}/about.json`);
   const trust = `--root ${EVIDENCE}/tdx-root.pem --root ${EVIDENCE}/gcp-tpm-root.pem --collateral ${EVIDENCE}/collateral.json`;
   const image = `--os-image ${osImage} --known-measurements ${EVIDENCE}/images.json --gcp-pcr0 ${pcr0}`;
-  const evidence = `${EVIDENCE}/answer.json --at ${time} --challenge ${challenge} ${trust} ${image}`;
+  const evidence = `${EVIDENCE}/answer.json --at ${time} --challenge ${challenge} ${trust} ${image} --accept simulated,any-application,unpinned-kms`;
   const { checks, imageVouchedBy } = await observer.command('verify', `${evidence} --gcp-project ${PROJECT}`);
   for (const { name, tier } of checks) observer.value(`verdict on GCP, ${name}`, tier);
   observer.value('verdict on GCP, imageVouchedBy', imageVouchedBy);

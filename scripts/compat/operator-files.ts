@@ -26,8 +26,10 @@ export async function readOperatorFiles(checkout: Checkout, observer: Observer):
     "the doctor's report": `report.json --collateral report.json --at ${report.at} --report-data ${report.report_data}`,
     'the PCK cache': `evidence/no-chain.bin --collateral collateral-cache --at ${report.at}`,
   };
+  // Only the evidence and its collateral were stored.
+  const accepted = 'simulated,recording,any-application,any-os-image,unpinned-kms';
   for (const [source, args] of Object.entries(verdicts)) {
-    const { checks } = await observer.command('verify', `${args} ${ROOTS}`);
+    const { checks } = await observer.command('verify', `${args} ${ROOTS} --accept ${accepted}`);
     for (const { name, tier } of checks) observer.value(`verdict with ${source}, ${name}`, tier);
   }
 

@@ -27,7 +27,7 @@ async function readEvidence(observer: Observer): Promise<void> {
   const machine = `--compose ${CLOUD}/kms-1/shared/app-compose.json --app-id ${readJson(`${CLOUD}/kms-1/app.json`).app_id}`;
   const { osImage, pcr0 } = readJson('gcp-evidence/about.json');
   const place = `--os-image ${osImage} --gcp-pcr0 ${pcr0} --gcp-project ${CLOUD_PROJECT}`;
-  const args = `--at ${readJson(`${BESIDE_CLOUD}/about.json`).time} --strict ${trust} ${machine} ${place} --accept simulated`;
+  const args = `--at ${readJson(`${BESIDE_CLOUD}/about.json`).time} ${trust} ${machine} ${place} --accept simulated`;
   for (const [file, accepted] of Object.entries({ 'kms-1/info.json': 'certificate-key', 'root-0.json': 'root-keys' })) {
     const { claims } = await observer.command('verify', `${CLOUD}/${file} ${args} --accept ${accepted}`);
     const { mrAggregated, deviceId } = claims.appInfo;

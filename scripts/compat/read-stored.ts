@@ -106,7 +106,7 @@ class Reader {
 
   async caches(): Promise<void> {
     const { time, challenge } = readJson('about.json');
-    const evidence = `evidence/answer.json --at ${time} --gpus 1 --challenge ${challenge} ${ROOTS}`;
+    const evidence = `evidence/answer.json --at ${time} --gpus 1 --challenge ${challenge} ${ROOTS} --accept simulated`;
     const [image] = Object.keys(readJson('evidence/images.json'));
     const expected = `--compose dev/agent/app-compose.json --os-image ${image} --known-measurements evidence/images.json`;
     for (const source of ['evidence/collateral.json', 'collateral-cache']) {

@@ -118,7 +118,7 @@ export const SCORED_AREAS: Readonly<Record<string, Area>> = {
   verdict: {
     sources: ['src/attestation/verdict/*.ts'],
     tests: [
-      'test/attestation/verdict/{certificate,challenge,request,rows,strict}.test.ts',
+      'test/attestation/verdict/{certificate,challenge,demands,kms,request,rows}.test.ts',
       'test/attestation/verdict/judge-*.test.ts',
       'test/attestation/verdict/*.test.ts',
       'test/cli/verify/{site,ingress}.test.ts',

@@ -34,7 +34,6 @@ export const EXAMPLES = {
     challenge: REPORT_DATA,
     compose_hash: '11'.repeat(32),
     os_image_hash: '22'.repeat(32),
-    strict: true,
   },
   'dstack.kms.v1.KMS/GetKey': { name: 'my-api-key' },
   'dstack.kms.v1.KMS/GetAppKey': { api_version: 1, vm_config: '' },

@@ -27,7 +27,6 @@ export type {
 } from './verdict/verdict.js';
 export { knownImages, publicServices, recordedSources } from './library/reference-values.js';
 export type { ImageRules } from './appraisal/known-images.js';
-export { ANY_TCB } from './appraisal/policy.js';
 export type { Fetch, PublicServices } from './public-services.js';
 export type { GpusInAnswer, UnboundGpus } from './forms/gpu-answer.js';
 export { gpuBindingReportData, gpuNonce } from './gpu/binding.js';

@@ -5,7 +5,9 @@ import type { CollateralGetter } from '../attestation/collateral.js';
 import type { AttestationVerifier } from '../attestation/evidence/attestation-verifier.js';
 import { isSent } from '../attestation/ra-tls/sent-evidence.js';
 import type { Sources } from '../attestation/sources.js';
+import { type Inspection, inspectEvidence, type InspectOptions } from '../attestation/verdict/inspect.js';
 import { type DetailedVerdict, judgeAnswer } from '../attestation/verdict/judge-answer.js';
+import type { InputNames } from '../attestation/verdict/next-steps.js';
 import type { AnswerOptions, Engine } from '../attestation/verdict/request.js';
 import type { Schedule } from '../lib/async/sender-turns.js';
 import type { VerificationClock } from './collateral/verification-clock.js';
@@ -13,7 +15,7 @@ import { hasFiles } from './images/has-files.js';
 import type { NamedImages } from './images/named-images.js';
 
 /** The options of a verdict that its caller chooses. All others are the operator's. */
-export type Demands = Pick<AnswerOptions, 'expected' | 'strict' | 'accept' | 'serverCertificate' | 'gpuTolerate'>;
+export type Demands = Pick<AnswerOptions, 'expected' | 'accept' | 'serverCertificate' | 'gpuTolerate'>;
 
 /** Everything that the Verifier service judges with. */
 export interface Judge extends Engine {
@@ -28,6 +30,18 @@ export interface Judge extends Engine {
   readonly time: VerificationClock;
 }
 
+const FIELDS: InputNames = {
+  code: 'expect_file or compose_hash',
+  image: 'os_image_hash',
+  challenge: 'challenge',
+  platform: (name) => `platforms: {"any_of":["${name}"]}`,
+  project: 'gcp_projects',
+  'KMS root': 'kms_roots',
+  minimum: "it to the Verifier's operator for attestation.sev_snp_tcb_requirements_file",
+  'revocation list': "it to the Verifier's operator for attestation.collateral_file",
+  accept: (names) => `accept: ${JSON.stringify(names)}`,
+};
+
 const NONE: ReadonlySet<string> = new Set();
 
 /**
@@ -41,15 +55,23 @@ export function judgeFor(
   demands: Demands,
   judge: Judge,
 ): Promise<DetailedVerdict> {
+  return inTurn(sender, judge, (options) => judgeAnswer(evidence, { ...demands, ...options, inputNames: FIELDS }));
+}
+
+/** Verifies evidence without any demand, and with any firmware that is not revoked. @throws as `judgeFor` */
+export function inspectFor(sender: string, evidence: Uint8Array, judge: Judge): Promise<Inspection> {
+  return inTurn(sender, judge, (options) => inspectEvidence(evidence, { ...options, tcb: ANY_TCB }));
+}
+
+/** Runs `work` with the operator's options. */
+function inTurn<T>(sender: string, judge: Judge, work: (options: InspectOptions) => Promise<T>): Promise<T> {
   const { roots, gpuRoots, cache, verifier, sources, sevSnpTcbRequirements, time } = judge;
   const options = {
-    ...demands,
-    tcb: ANY_TCB,
     sevSnpTcbRequirements,
     images: {
       ...imageRulesFor(sender, judge),
-      isForDevelopment: (hash: string) => isForDevelopment(hash, sender, demands, judge),
-      isNoKernelDigest: (hash: string) => hasFiles(isForDevelopment(hash, sender, demands, judge)),
+      isForDevelopment: (hash: string) => isForDevelopment(hash, sender, judge),
+      isNoKernelDigest: (hash: string) => hasFiles(isForDevelopment(hash, sender, judge)),
     },
     sources: {
       ...sources,
@@ -59,9 +81,8 @@ export function judgeFor(
     roots: gpuRoots,
     engine: { roots, cache, verifier: verifierFor(sender, verifier) },
   };
-  const judgeNow = (): Promise<DetailedVerdict> =>
-    judgeAnswer(evidence, { ...options, at: new Date(time.now() * 1000) });
-  return time.judging(() => new Promise((resolve) => judge.inTurn(sender, () => resolve(judgeNow()))));
+  const workNow = (): Promise<T> => work({ ...options, at: new Date(time.now() * 1000) });
+  return time.judging(() => new Promise<T>((resolve) => judge.inTurn(sender, () => resolve(workNow()))));
 }
 
 export function imageRulesFor(sender: string, { references, images }: Judge): ImageRules {
@@ -74,18 +95,12 @@ export function imageRulesFor(sender: string, { references, images }: Judge): Im
 }
 
 /**
- * A strict verdict downloads every image that the operator has not listed. Otherwise a host could hide a development image
+ * A verdict downloads every image that the operator has not listed. Otherwise a host could hide a development image
  * by describing it in the evidence.
  */
-async function isForDevelopment(
-  hash: string,
-  sender: string,
-  demands: Demands,
-  { references, images }: Judge,
-): Promise<boolean | null> {
-  const isStrict = demands.strict === true || demands.expected?.strict === true;
+async function isForDevelopment(hash: string, sender: string, { references, images }: Judge): Promise<boolean | null> {
   const atHand = await images.metadataAtHand(hash);
-  const downloads = atHand === null && isStrict && references.known.launchMeasurements(hash).length === 0;
+  const downloads = atHand === null && references.known.launchMeasurements(hash).length === 0;
   const metadata = downloads ? await images.fetchMetadata(hash, sender) : atHand;
   return metadata?.isForDevelopment ?? null;
 }

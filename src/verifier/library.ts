@@ -1,5 +1,4 @@
 // `dstack-node/verify` in Node. Only `verifyUrl` differs from browsers: here it can see the server's certificate.
-import { MAX_INPUT_BYTES } from '../attestation/forms/read-evidence.js';
 import type { EvidenceVerdict, Expected, Input, UrlOptions } from '../attestation/index.js';
 import { verifyUrlWith } from '../attestation/library/url-request.js';
 import { ANSWER_MS, type UrlResponse } from '../attestation/verdict/judge-url.js';
@@ -22,9 +21,9 @@ export function verifyUrl(
   return verifyUrlWith(get, url, expect, options);
 }
 
-async function get(url: URL): Promise<UrlResponse> {
+async function get(url: URL, maxBytes: number): Promise<UrlResponse> {
   const { requestUnverified } = await import('../http/client/unpooled.js');
-  const request = { body: null, headers: {}, maxBytes: MAX_INPUT_BYTES, signal: AbortSignal.timeout(ANSWER_MS) };
+  const request = { body: null, headers: {}, maxBytes, signal: AbortSignal.timeout(ANSWER_MS) };
   return requestUnverified(url, request).catch((cause: unknown) => {
     throw new VerifyInputError('UNAVAILABLE', `${url.origin} gives no answer: ${messageChain(cause)}`, { cause });
   });

@@ -1,7 +1,7 @@
 import { checkImage, type LaunchEvidence } from '../attestation/appraisal/image.js';
 import { isTdxLaunch } from '../attestation/appraisal/known-images.js';
 import type { ImageBasis, NamedImage } from '../attestation/appraisal/named-image.js';
-import type { DetailedVerdict } from '../attestation/verdict/judge-answer.js';
+import type { Inspection } from '../attestation/verdict/inspect.js';
 import type { Refusal } from '../attestation/verdict/verdict.js';
 import { hex } from '../lib/encoding/hex.js';
 import { AppraisalError } from '../lib/errors/appraisal-error.js';
@@ -9,10 +9,11 @@ import { CollateralError } from '../lib/errors/collateral-error.js';
 import { VerificationError } from '../lib/errors/verification-error.js';
 import { VerifyInputError } from '../lib/errors/verify-input-error.js';
 import type { ImageMetadata } from './images/fetch-image.js';
-import { imageRulesFor, type Judge, judgeFor } from './judge.js';
+import { imageRulesFor, inspectFor, type Judge } from './judge.js';
 
 /** A verdict as upstream's `dstack-verifier` reaches it: no expectations, but the image that the evidence names. */
-export interface UpstreamVerdict extends DetailedVerdict {
+export interface UpstreamVerdict {
+  readonly evidence: Inspection;
   /** The first reason against the evidence or its image; null when both are valid. */
   readonly refusal: Refusal | null;
   /** null unless the evidence is valid. */
@@ -28,30 +29,30 @@ interface VerifiedImage {
 }
 
 /** @throws VerifyInputError; ServiceError as the thread pool */
-export async function upstreamVerdict(sender: string, evidence: Uint8Array, judge: Judge): Promise<UpstreamVerdict> {
-  const judged = demandingRevocationList(await judgeFor(sender, evidence, {}, judge));
-  const { verdict, confirmed } = judged;
-  if (!verdict.accepted || confirmed === null) return { ...judged, refusal: verdict.refusal, image: null };
+export async function upstreamVerdict(sender: string, bytes: Uint8Array, judge: Judge): Promise<UpstreamVerdict> {
+  const evidence = demandingRevocationList(await inspectFor(sender, bytes, judge));
+  const { refusal, confirmed } = evidence;
+  if (refusal !== null || confirmed === null) return { evidence, refusal, image: null };
   const { appInfo, launch, vmConfig } = confirmed;
   if (appInfo === null || launch === null)
     throw new VerifyInputError('INPUT_UNREADABLE', 'this is neither an attestation nor a TDX quote with its event log');
   try {
     const named = { hash: hex(appInfo.osImageHash), vmConfig, composeHash: hex(appInfo.composeHash) };
     const image = await verifyImage(sender, launch, named, judge);
-    return { ...judged, refusal: null, image };
+    return { evidence, refusal: null, image };
   } catch (error) {
     if (error instanceof VerificationError || error instanceof AppraisalError || error instanceof CollateralError)
-      return { ...judged, refusal: error, image: null };
+      return { evidence, refusal: error, image: null };
     throw error;
   }
 }
 
-/** Callers of this route decide by one field, and have no `strict`. A simulated vendor publishes no list. */
-export function demandingRevocationList(judged: DetailedVerdict): DetailedVerdict {
-  const { verdict } = judged;
-  if (!verdict.accepted || verdict.simulated || verdict.claims['revocation'] !== 'not checked') return judged;
+/** Callers of this route decide by one field, and can accept nothing by name. A simulated vendor publishes no list. */
+export function demandingRevocationList(evidence: Inspection): Inspection {
+  if (evidence.refusal !== null || evidence.simulated || evidence.claims['revocation'] !== 'not checked')
+    return evidence;
   const refusal = new CollateralError('COLLATERAL_UNAVAILABLE', 'no current revocation list of AMD is available');
-  return { ...judged, verdict: { ...verdict, accepted: false, refusal } };
+  return { ...evidence, refusal };
 }
 
 /** By the rules of `Verify`, none of which is relaxed here. */

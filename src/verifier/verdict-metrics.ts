@@ -22,7 +22,7 @@ export class VerdictMetrics {
     this.#log = log;
   }
 
-  count(verdict: EvidenceVerdict, sender: string): void {
+  count(verdict: Pick<EvidenceVerdict, 'refusal' | 'simulated'>, sender: string): void {
     const { refusal, simulated } = verdict;
     const ifAccepted = simulated ? 'simulated' : 'accepted';
     const outcome = refusal === null ? ifAccepted : isUndecided(verdict) ? 'undecided' : 'refused';

@@ -8,6 +8,7 @@ import { NOW, root as quoteRoot } from '../support/attestation/mini-platform.js'
 import { SGX_SAMPLE, TDX_SAMPLE } from '../support/attestation/sample-quotes.js';
 import { root } from '../support/packed-package.js';
 import { type Case, runCases } from '../support/attestation/run-cases.mjs';
+import { ANYWHERE, OTHER_DEMANDS } from '../support/verifier/one-check.js';
 
 // The verifier bundled for browsers must give the verdicts of the services, down to the last claim and error text.
 
@@ -25,6 +26,7 @@ async function recordedCases(): Promise<readonly Case[]> {
       collateral,
       roots: [Buffer.from(quoteRoot.der).toString('base64')],
       at: NOW,
+      accept: OTHER_DEMANDS,
       expected: {},
     };
     cases.push(
@@ -39,7 +41,8 @@ async function recordedCases(): Promise<readonly Case[]> {
       (await readdir(join(VECTORS, 'evidence/roots'))).map((name) => base64(`evidence/roots/${name}`)),
     ),
     at: evidenceIndex.made_at,
-    expected: { reportData: evidenceIndex.report_data },
+    accept: OTHER_DEMANDS,
+    expected: { reportData: evidenceIndex.report_data, ...ANYWHERE },
   };
   for (const name of (await readdir(join(VECTORS, 'evidence'))).filter((file) => file.endsWith('.bin')))
     cases.push({ name, evidence: await base64(`evidence/${name}`), ...shared });

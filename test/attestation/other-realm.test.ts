@@ -3,11 +3,17 @@ import type * as Library from '../../src/attestation/index.js';
 import { NOW, root } from '../support/attestation/mini-platform.js';
 import { TDX_SAMPLE } from '../support/attestation/sample-quotes.js';
 import { loadInOtherRealm } from '../support/sdk/other-realm.js';
+import { OTHER_DEMANDS } from '../support/verifier/one-check.js';
 
 it('the library takes the bytes, the buffers and the dates of another realm', async () => {
   const { judgeEvidence, parseExpectFile, recordedSources } =
     await loadInOtherRealm<typeof Library>('src/attestation/index.ts');
-  const options = { at: new Date(NOW * 1000), sources: recordedSources(TDX_SAMPLE.collateral), roots: [root.der] };
+  const options = {
+    at: new Date(NOW * 1000),
+    sources: recordedSources(TDX_SAMPLE.collateral),
+    roots: [root.der],
+    accept: OTHER_DEMANDS,
+  };
   const quote = Uint8Array.from(TDX_SAMPLE.quote);
   for (const evidence of [quote, Buffer.from(quote), quote.buffer])
     expect((await judgeEvidence(evidence, options)).accepted).toBe(true);

@@ -4,6 +4,7 @@ import { parseRecording, targetOf } from '../../src/attestation/recording.js';
 import { evidenceIndex, evidenceRoots } from '../support/attestation/evidence-index.js';
 import { refusedWith } from '../support/refused-with.js';
 import { vector, vectorText } from '../support/vectors.js';
+import { ANYWHERE, OTHER_DEMANDS } from '../support/verifier/one-check.js';
 
 const recorded = parseRecording(vectorText('evidence/collateral.json'));
 const roots = [evidenceRoots.tdx, evidenceRoots.gcpTpm];
@@ -24,12 +25,19 @@ const judge = (file: string, fetch: Fetch): ReturnType<typeof judgeEvidence> =>
     at: new Date(evidenceIndex.made_at * 1000),
     sources: publicServices(fetch, { certificateHosts: ['127.0.0.1:18088'] }),
     roots,
+    accept: OTHER_DEMANDS,
+    expected: ANYWHERE,
   });
 
 describe('public services, asked with the fetch given', () => {
-  it.each(['tdx.bin', 'gcp-tdx.bin'])('make %s accepted', async (file) => {
+  // The vTPM of that recording is in no project.
+  it.each([
+    ['tdx.bin', undefined],
+    ['gcp-tdx.bin', 'GCP_PROJECT_MISMATCH'],
+  ])('verify %s', async (file, code) => {
     const asked: string[] = [];
-    expect(await judge(file, services(asked))).toMatchObject({ accepted: true, refusal: null });
+    const { refusal, claims } = await judge(file, services(asked));
+    expect([refusal?.code, claims.tcbStatus]).toEqual([code, 'UpToDate']);
     expect(asked.length).toBeGreaterThan(0);
   });
 

@@ -55,7 +55,8 @@ async function verdictOn(source: EvidenceSource): Promise<EvidenceVerdict> {
   return judgeEvidence(encodeAttestation(await source.attest(reportData)), {
     at: new Date(),
     roots: [createDevelopmentNitroPki(seed).root],
-    expected: { reportData, osImageHash: image.os_image_hash },
+    expected: { reportData, composeHash: app.composeHash, osImageHash: image.os_image_hash, platforms: ['nitro-tpm'] },
+    accept: ['simulated', 'nitro-tpm'],
   });
 }
 

@@ -9,6 +9,7 @@ import { evidenceIndex } from '../support/attestation/evidence-index.js';
 import { installPacked, root } from '../support/packed-package.js';
 import { STRAY_TEXT } from '../support/stray-files.js';
 import { startDev } from '../support/bin/dev.js';
+import { ONE_CHECK } from '../support/verifier/one-check.js';
 
 // The npm package contains what its commands and exports reach: all of it, and nothing else.
 
@@ -80,7 +81,14 @@ test('its exports import only Node and its dependencies', () => {
 test('its command verifies evidence', async () => {
   const vector = (name: string): string => join(root, 'test/vectors/evidence', name);
   const evidence = [vector('tdx.bin'), '--collateral', vector('collateral.json'), '--root', vector('roots/tdx.pem')];
-  const command = [join(installed, 'bin/dstack.mjs'), 'verify', ...evidence, '--at', String(evidenceIndex.made_at)];
+  const command = [
+    join(installed, 'bin/dstack.mjs'),
+    'verify',
+    ...evidence,
+    ...ONE_CHECK,
+    '--at',
+    String(evidenceIndex.made_at),
+  ];
   const { stdout } = await promisify(execFile)(process.execPath, command);
   expect(stdout).toMatch(/^SIMULATED/);
 });

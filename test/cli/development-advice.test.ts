@@ -72,7 +72,7 @@ it('leads out of each mistake', async () => {
   expect(await type(`dstack verify ${host}`, 2)).toContain(`https://${host}, or http://${host} if it has no TLS`);
   expect(await type(`dstack verify https://${host}`, 3)).toContain('Write http:// in place of https://');
   const { agentUrl } = JSON.parse(readFileSync(join(home, '.dstack-dev/system.json'), 'utf8')) as { agentUrl: string };
-  const strictly = '--strict --expect ~/.dstack-dev/clients/expect.json --dev';
+  const strictly = '--expect ~/.dstack-dev/clients/expect.json --dev';
   expect(await type(`dstack verify ${agentUrl}/foo ${strictly}`, 1)).toContain(`Give ${agentUrl} without a path`);
   await type(`dstack verify ${agentUrl} ${strictly}`);
   const [getKeys] = stepsIn(await type('dstack get-keys', 2));

@@ -30,10 +30,19 @@ async function outcomeOf(words: readonly string[]): Promise<unknown> {
 }
 
 it('dstack verify gives no verdict with a wrong value', async () => {
-  const { url, trust } = await startMachine('tdx');
+  const { url, trust, composeFile, osImage } = await startMachine('tdx');
   const roots = trust.roots.map((root) => `--root=${root}`);
   const sources = [`--collateral=${trust.collateral}`, `--known-measurements=${trust.knownMeasurements}`];
-  const good = ['verify', url, ...roots, ...sources, `--at=${clock()}`];
+  const good = [
+    'verify',
+    url,
+    ...roots,
+    ...sources,
+    `--at=${clock()}`,
+    `--compose=${composeFile}`,
+    `--os-image=${osImage}`,
+    '--accept=simulated',
+  ];
   expect(await outcomeOf(good)).toBe(0);
   const names = 'at min-tcb-evaluation gpus challenge report-data app-id device measurement accept gcp-pcr0';
   for (const option of names.split(' ').flatMap((name) => WRONG.map((value) => `--${name}=${value}`)))

@@ -86,7 +86,7 @@ it("an enclave's site is verified through its parent, unless the parent ends TLS
   const sh = (command: string): Promise<string> => runShown(command, home, env);
   const curl = (words: string): Promise<string> => sh(`${enter} curl -fs --insecure ${words}`);
   const verify = async (url: string, hash = image) => {
-    const options = `--strict --connection --platform nitro --os-image ${hash} --dev --json`;
+    const options = `--platform nitro --os-image ${hash} --dev --json`;
     return JSON.parse((await sh(`${dstack} verify ${url} ${options} 2> /dev/null`)).slice(2));
   };
   const { pin } = (await verify(URL)).tlsKey;

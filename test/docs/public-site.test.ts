@@ -86,11 +86,7 @@ it('has a public certificate and a verified connection through renewals, a resta
   const curl = (words: string): Promise<string> => sh(`${network.prefix} curl -fsS ${words}`);
   const patientCurl = (words: string) => expect.poll(() => curl(words), PATIENT);
   const verify = async (url = URL) =>
-    JSON.parse(
-      (await sh(`${dstack} verify ${url} --strict --connection --expect expect.json --dev --json 2> /dev/null`)).slice(
-        2,
-      ),
-    );
+    JSON.parse((await sh(`${dstack} verify ${url} --expect expect.json --dev --json 2> /dev/null`)).slice(2));
   const verifiedPin = async (): Promise<string> => {
     const verdict = await verify();
     expect(verdict).toMatchObject({ accepted: true });

@@ -5,17 +5,19 @@ import { tmpdir } from 'node:os';
 import { delimiter, join } from 'node:path';
 import { promisify } from 'node:util';
 import { afterAll, beforeAll, describe, expect, test } from 'vitest';
-import { writeMachineWithGpus } from '../support/attestation/gpu-machine.js';
+import { COMPOSE_HASH, writeMachineWithGpus } from '../support/attestation/gpu-machine.js';
 import { NOW as QUOTED_AT, root as quoteRoot } from '../support/attestation/mini-platform.js';
 import { nvidiaRecording } from '../support/attestation/nvidia-services.js';
 import { sampleGpu } from '../support/attestation/sample-gpu.js';
 import { TDX_SAMPLE } from '../support/attestation/sample-quotes.js';
 import { startMachine } from '../support/cli/machines.js';
-import { NOW } from '../support/development-kms.js';
+import { IMAGE, NOW } from '../support/development-kms.js';
 import { installPacked, root } from '../support/packed-package.js';
 import { call } from '../support/running-agent.js';
 import { hex } from '../support/vectors.js';
 import { sampleOf } from '../support/sample.js';
+import { OTHER_DEMANDS } from '../support/verifier/one-check.js';
+import { MACHINE_KINDS } from '../../src/cli/dev/platforms.js';
 
 // The library as another project installs it: from the packed package, in an otherwise empty folder.
 
@@ -47,6 +49,14 @@ beforeAll(async () => {
   await writeFile(join(folder, 'quote.bin'), TDX_SAMPLE.quote);
   await writeFile(join(folder, 'quote-collateral.json'), TDX_SAMPLE.collateral);
   await writeMachineWithGpus(folder);
+  await writeFile(
+    join(folder, 'gpu-expect.json'),
+    JSON.stringify({ version: 1, composeHashes: [COMPOSE_HASH], osImages: [hex(IMAGE)] }),
+  );
+  await writeFile(
+    join(folder, 'images.json'),
+    JSON.stringify({ [hex(IMAGE)]: MACHINE_KINDS.tdx.image(IMAGE).launches }),
+  );
   const page = await readFile(join(root, 'docs/guides/verify-library.md'), 'utf8');
   examples = [...page.matchAll(/```js\n(.*?)```/gs)].map(([, code]) => adapted(code ?? ''));
 }, 180_000);
@@ -77,7 +87,8 @@ async function startApplication(): Promise<(code: string) => string> {
     `import * as library from 'dstack-node/verify';\n${code}`
       .replace('https://app.example.com', url)
       .replace("'challenge.bin'", "'sent.bin'")
-      .replace('strict: true', `$&, ${simulated}`);
+      .replace("await readFile('expect.json'));\nconsole", `await readFile('expect.json'), { ${simulated} });\nconsole`)
+      .replace('at: new Date(),', `$& ${simulated},`);
 }
 
 describe.each(sampleOf('verify library', [...nodes], 1))('on Node %s', (version, node) => {
@@ -102,16 +113,16 @@ describe.each(sampleOf('verify library', [...nodes], 1))('on Node %s', (version,
 
   test('the second one judges a saved response, and prints its rows', async () => {
     const [first, ...rows] = (await output((await startApplication())(examples[1] ?? ''))).split('\n');
-    expect(first).toBe('true SIMULATED, application and operating system as expected');
+    expect(first).toBe('true SIMULATED, application and operating system as expected, connection not checked');
     expect(rows).toContain('passed challenge the evidence was made for this question');
   }, 60_000);
 
-  test('the third one judges a GPU, and says how much is missing', async () => {
-    expect(await example(2, sampleGpu.at)).toBe('false GH100 A01 GSP BROM 550.90.07 3\n');
+  test('the third one judges a GPU, and throws while collateral is missing', async () => {
+    await expect(example(2, sampleGpu.at)).rejects.toThrow('3 of the answers that NVIDIA publishes');
   });
 
   test('the fourth one judges a machine with its GPUs', async () => {
-    expect(await example(3, NOW)).toBe('GH100 on unknown-code\n'.repeat(2));
+    expect(await example(3, NOW)).toBe('GH100 on expected-code\n'.repeat(2));
   });
 
   test('it needs no native code, child process, thread, file or socket', async () => {
@@ -129,7 +140,7 @@ describe.each(sampleOf('verify library', [...nodes], 1))('on Node %s', (version,
       const { recordedSources, verifyEvidence } = await import('dstack-node/verify');
       const evidence = Buffer.from(${text(quote)}, 'base64');
       const sources = recordedSources(${text(collateral)});
-      const { accepted } = await verifyEvidence(evidence, { at: new Date(${QUOTED_AT * 1000}), sources, ${QUOTE_ROOTS} });
+      const { accepted } = await verifyEvidence(evidence, { at: new Date(${QUOTED_AT * 1000}), sources, ${QUOTE_ROOTS}, accept: ${JSON.stringify(OTHER_DEMANDS)} });
       hook.disable();
       console.log(accepted, [...kinds].filter((kind) => /TCP|UDP|PIPE|ADDRINFO|TLS|HTTP/.test(kind)));`,
     );

@@ -36,7 +36,7 @@ it('every command on the page gives the output below it', async (context) => {
   const vendor = `--collateral ${trust.collateral} --known-measurements ${trust.knownMeasurements} ${roots}`;
   const own = {
     ...simulatedVerdict(''),
-    'dstack verify': `dstack verify ${vendor}`,
+    'dstack verify': `dstack verify --accept simulated ${vendor}`,
     'https://app.example.com': url,
     '--os-image 67549a6d…': `--os-image ${osImage}`,
     // The word in this row is longer, which moves the others.

@@ -188,7 +188,7 @@ describe('production', () => {
       const url = `https://${guest.deployment.appId}-3000.gateway.example.com`;
       expect(await sign(url, 'correct horse')).toMatch(/^\{"mac":"[0-9a-f]{64}"\}$/);
       const verdict = await operator.run(
-        `dstack verify ${url} --expect expect.json --accept simulated ${VENDOR_OPTIONS}`,
+        `dstack verify ${url} --expect expect.json --accept simulated,forwarded ${VENDOR_OPTIONS}`,
       );
       expect(verdict).toMatch(/^SIMULATED, application, operating system and KMS as expected/);
       // Docker ends a container that ignores the signal with SIGKILL, and status 137.

@@ -5,6 +5,7 @@ import { CHECKOUT } from '../support/machine/laptop.js';
 import { OS_IMAGES } from '../support/machine/os-images.js';
 import { GATEWAY_APP_ID, KMS_URL, Production, type Terminal } from '../support/machine/production.js';
 import { GCP_PCR0, VENDOR_OPTIONS } from '../support/machine/vendors.js';
+import { DEVELOPMENT_GCP_PROJECT } from '../../src/simulator/tpm/tpm-pki.js';
 
 const DEPLOYING = 'docs/guides/deploying.md';
 const ROTATING = 'docs/guides/rotating-keys.md';
@@ -123,7 +124,7 @@ describe('the main job', () => {
     expect(config).toBe(`{"spec_version":2,"os_image_hash":"${hash}"}`);
     expect(await keyOf(guest)).toBe(key);
     expect(JSON.parse(await sign('correct horse', `${guest.hostname}:8443`))).toEqual({ mac: macWith(key) });
-    const expected = `--strict --accept simulated --compose app-compose.json --app-id $APP_ID --os-image ${hash} --gcp-pcr0 ${GCP_PCR0}`;
+    const expected = `--gcp-project ${DEVELOPMENT_GCP_PROJECT} --accept simulated --compose app-compose.json --app-id $APP_ID --os-image ${hash} --gcp-pcr0 ${GCP_PCR0}`;
     const verdict = await owner.run(`dstack verify https://${guest.hostname}:8443 ${expected} ${VENDOR_OPTIONS}`);
     expect(verdict).toMatch(/^SIMULATED, application/);
   });

@@ -11,6 +11,7 @@ import { startFakeServer } from '../support/http-fake.js';
 import { portOf } from '../support/recorded-kms.js';
 import { agentDirectory, call, startAgent } from '../support/running-agent.js';
 import { createRootedKms } from '../support/kms/first-root.js';
+import { oneCheck } from '../support/verifier/one-check.js';
 
 describe.each(PLATFORMS)('on %s', (platform) => {
   it("the library accepts the SDK's and the agent's answer for their challenge only", async () => {
@@ -28,7 +29,7 @@ describe.each(PLATFORMS)('on %s', (platform) => {
     for (const answer of answers) {
       const codeFor = async (expected: Uint8Array | string): Promise<string | undefined> => {
         const options = { at: new Date(), roots, sources, expected: { challenge: expected } };
-        return (await judgeEvidence(Buffer.from(JSON.stringify(answer)), options)).refusal?.code;
+        return (await judgeEvidence(Buffer.from(JSON.stringify(answer)), oneCheck(options))).refusal?.code;
       };
       expect([await codeFor(challenge), await codeFor(hex(challenge))]).toEqual([undefined, undefined]);
       expect(await codeFor(randomBytes(32))).toBe('REPORT_DATA_MISMATCH');

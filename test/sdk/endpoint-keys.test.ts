@@ -175,7 +175,7 @@ describe.each(ENDPOINT_SDKS)('the keys of the endpoint for %s', { timeout: 180_0
     await until(() => /more than 32 keys[^]*more than 1024 files/.test(stderr()));
   });
 
-  it('let `dstack verify --strict --connection` accept an ordinary certificate, and no other', async (context) => {
+  it('let `dstack verify` accept an ordinary certificate, and no other', async (context) => {
     requireProgram(context, 'openssl');
     const machine = await startMachine('tdx');
     const certificates = [write(scratchFolder(), 'site.pem', certified('1').pem)];
@@ -189,7 +189,7 @@ describe.each(ENDPOINT_SDKS)('the keys of the endpoint for %s', { timeout: 180_0
       onTestFinished(() => void server.close());
       await once(server, 'listening');
       const { composeFile: compose, osImage } = machine;
-      const options = { strict: true, connection: true, accept: ['simulated'], compose, osImage, json: true };
+      const options = { connection: true, accept: ['simulated'], compose, osImage, json: true };
       const { lines } = await verify(machine, `https://127.0.0.1:${(server.address() as AddressInfo).port}`, options);
       return JSON.parse(lines.join(''));
     };

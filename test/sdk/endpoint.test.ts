@@ -19,6 +19,7 @@ import {
   statementIn,
 } from '../support/sdk/endpoints.js';
 import { until } from '../support/sdk/tls-protocols.js';
+import { oneCheck } from '../support/verifier/one-check.js';
 
 const HEADERS = {
   'access-control-allow-origin': '*',
@@ -55,7 +56,10 @@ describe.each(ENDPOINT_SDKS)('the attestation endpoint for %s', { timeout: 180_0
     for (const challenge of [hex(randomBytes(32)), site.slice(0, -2)]) {
       const { json, text } = await ask(`?challenge=0x${challenge}`);
       expect(Object.keys(json)).toEqual(['attestation']);
-      const verdict = await judgeEvidence(Buffer.from(text), { ...libraryOptions(machine), expected: { challenge } });
+      const verdict = await judgeEvidence(
+        Buffer.from(text),
+        oneCheck({ ...libraryOptions(machine), expected: { challenge } }),
+      );
       expect(verdict.refusal?.code).toBeUndefined();
     }
   });
@@ -146,7 +150,7 @@ describe.each(ENDPOINT_SDKS)('the attestation endpoint for %s', { timeout: 180_0
     const { json, text } = await ask('');
     expect(json).toEqual({ attestation: expect.any(String), fresh: false, age_seconds: expect.any(Number) });
     expect((await ask('?gpus=false')).json.attestation).toBe(json.attestation);
-    expect((await judgeEvidence(Buffer.from(text), libraryOptions(machine))).refusal?.code).toBeUndefined();
+    expect((await judgeEvidence(Buffer.from(text), oneCheck(libraryOptions(machine)))).refusal?.code).toBeUndefined();
     const head = await ask('', { method: 'HEAD' });
     expect([head.status, head.text, Number(head.headers['content-length']) > 1000]).toEqual([200, '', true]);
   });

@@ -71,7 +71,7 @@ describe('@dstack/sdk, packed and installed', () => {
       const quote = readFileSync('quote.bin');
       const roots = [Uint8Array.of(${quoteRoot.der.join()})];
       delete globalThis.Buffer;
-      const { claims } = await verifyEvidence(new Uint8Array(quote), { at: new Date(${NOW * 1000}), sources, roots });
+      const { claims } = await verifyEvidence(new Uint8Array(quote), { at: new Date(${NOW * 1000}), sources, roots, accept: ['simulated', 'recording', 'any-application', 'any-os-image'] });
       process.stdout.write(claims.tcbStatus);`;
     writeFileSync(join(folder, 'verify.mjs'), program);
     expect((await run(process.execPath, ['verify.mjs'], { cwd: folder })).stdout).toBe('UpToDate');

@@ -15,6 +15,7 @@ import { clock, NOW, SEED } from '../support/development-kms.js';
 import { temporaryFolder } from '../support/images/small-image.js';
 import { attestationOf, machineOn } from '../support/verifier/machines.js';
 import { VerificationClock } from '../../src/verifier/collateral/verification-clock.js';
+import { oneCheck } from '../support/verifier/one-check.js';
 
 it("charges turns and lookups to the sender, on the pool's threads and on this one", async () => {
   const recorded = recordedSources(recordingJson(vendorAnswers(SEED, { now: NOW })));
@@ -42,8 +43,10 @@ it("charges turns and lookups to the sender, on the pool's threads and on this o
   const { machine } = machineOn('sev-snp');
   const { platform } = await machine.attest(new Uint8Array(64));
   const report = platform.kind === 'sev-snp' ? platform.report : new Uint8Array();
-  expect((await judgeFor('one', Buffer.from(await attestationOf(machine)), {}, judge)).verdict.accepted).toBe(true);
-  expect((await judgeFor('other', report, {}, judge)).verdict.accepted).toBe(true);
+  expect((await judgeFor('one', Buffer.from(await attestationOf(machine)), oneCheck({}), judge)).verdict.accepted).toBe(
+    true,
+  );
+  expect((await judgeFor('other', report, oneCheck({}), judge)).verdict.accepted).toBe(true);
   expect([turns, [...new Set(lookups)]]).toEqual([
     ['one', 'other'],
     ['one', 'other'],

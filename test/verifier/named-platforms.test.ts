@@ -5,6 +5,7 @@ import { DEVELOPMENT_GCP_PROJECT } from '../../src/simulator/tpm/tpm-pki.js';
 import { startMachine } from '../support/cli/machines.js';
 import { call } from '../support/running-agent.js';
 import { fourVerifiers, type Question } from '../support/verifier/four-verifiers.js';
+import { OTHER_DEMANDS } from '../support/verifier/one-check.js';
 
 /** Asks the command, the library, the page and the service, which must agree. */
 async function verifiersOf(platform: Platform) {
@@ -15,21 +16,33 @@ async function verifiersOf(platform: Platform) {
   const code = platform === 'nitro' ? { osImage: machine.osImage } : { compose: readFileSync(machine.composeFile) };
   const ask = await fourVerifiers(machine);
   return async (more: Partial<Question>) => {
-    const question = { evidence, ...code, strict: false, accept: [], ...more };
+    const question = { evidence, ...code, accept: OTHER_DEMANDS, ...more };
     const byFile = await ask({ ...question, inFile: true });
     const byOptions = await ask({ ...question, inFile: false });
-    for (const answer of [byFile.command, byFile.page, byFile.service, byOptions.command, byOptions.service])
+    for (const answer of [
+      byFile.command,
+      byFile.page,
+      byFile.service,
+      byOptions.command,
+      byOptions.page,
+      byOptions.service,
+    ])
       expect(answer).toEqual(byFile.library);
     return byFile.verdict;
   };
 }
+
+const placeOf = (platform: Platform) => ({
+  platforms: [platform],
+  gcpProjects: platform === 'gcp-tdx' ? [DEVELOPMENT_GCP_PROJECT] : undefined,
+});
 
 it.each(PLATFORMS)(
   'evidence of %s passes where that platform is named, and none of the four others',
   async (caller) => {
     const verdictOn = await verifiersOf(caller);
     for (const named of PLATFORMS)
-      expect(await verdictOn({ platforms: [named] }), named).toMatchObject(
+      expect(await verdictOn(placeOf(named)), named).toMatchObject(
         named === caller ? { accepted: true } : { refusal: { code: 'PLATFORM_MISMATCH' } },
       );
     expect((await verdictOn({ gcpProjects: [DEVELOPMENT_GCP_PROJECT] }))?.accepted).toBe(caller === 'gcp-tdx');
@@ -37,8 +50,13 @@ it.each(PLATFORMS)(
       caller === 'gcp-tdx' ? { refusal: { code: 'GCP_PROJECT_MISMATCH' } } : { accepted: true },
     );
 
+    const isUsual = caller === 'tdx' || caller === 'nitro';
+    expect((await verdictOn({}))?.refusal?.code).toBe(isUsual ? undefined : 'PLATFORM_MISMATCH');
+    if (caller === 'gcp-tdx')
+      expect((await verdictOn({ platforms: [caller] }))?.refusal?.code).toBe('EXPECTATION_MISSING');
+
     const signed = (await verdictOn({}))?.claims['appInfo'] as { mrAggregated: string };
-    const measured = await verdictOn({ measurement: signed.mrAggregated });
+    const measured = await verdictOn({ ...placeOf(caller), measurement: signed.mrAggregated });
     const hasVtpm = caller === 'gcp-tdx' || caller === 'nitro-tpm';
     expect(measured?.imageVouchedBy).toBe(hasVtpm ? 'vtpm' : 'tee');
     expect(measured?.summary.endsWith('vTPM vouches for the image')).toBe(hasVtpm);

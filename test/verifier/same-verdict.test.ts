@@ -9,6 +9,7 @@ import { collateralWith, formsOf, startMachine, type VerifiableMachine } from '.
 import { call } from '../support/running-agent.js';
 import { fourVerifiers, type Question } from '../support/verifier/four-verifiers.js';
 import { sampleOf } from '../support/sample.js';
+import { ANYWHERE, OTHER_DEMANDS } from '../support/verifier/one-check.js';
 
 const CHALLENGE = 'c4'.repeat(32);
 const ADVISORIES = ['INTEL-SA-01010', 'INTEL-SA-01036'];
@@ -27,33 +28,25 @@ async function questionsTo(machine: VerifiableMachine, platform: DevelopmentPlat
     .map((at) => Buffer.from(answer).fill(answer[at] === 0x30 ? '1' : '0', at, at + 1));
   const compose = readFileSync(machine.composeFile);
   const appId = createHash('sha256').update(compose).digest('hex').slice(0, 40);
-  return fc
-    .record<Question>({
-      evidence: fc.oneof({ arbitrary: fc.constant(answer), weight: 5 }, fc.constantFrom(...others), altered),
-      compose:
-        platform === 'nitro'
-          ? mostly(undefined, compose)
-          : mostly<Buffer | undefined>(compose, undefined, Buffer.from('{}')),
-      osImage: mostly(machine.osImage, undefined, '00'.repeat(32)),
-      appId: mostly(undefined, appId, '00'.repeat(20)),
-      challenge: mostly(CHALLENGE, undefined, undefined, '00'.repeat(32)),
-      reportData: mostly(undefined, undefined, '01'),
-      gpus: gpus > 0 ? mostly(gpus, undefined, gpus + 1) : mostly(undefined, undefined, 1),
-      inFile: fc.boolean(),
-      strict: fc.constant(false),
-      accept: fc.constant([]),
-    })
-    .chain((question) =>
-      fc.oneof(fc.constant(question), {
-        arbitrary: fc
-          .subarray(NAMES, { minLength: NAMES.length - 2 })
-          .map((accept) => ({ ...question, strict: true, accept })),
-        weight: 2,
-      }),
-    );
+  return fc.record<Question>({
+    evidence: fc.oneof({ arbitrary: fc.constant(answer), weight: 5 }, fc.constantFrom(...others), altered),
+    compose:
+      platform === 'nitro'
+        ? mostly(undefined, compose)
+        : mostly<Buffer | undefined>(compose, undefined, Buffer.from('{}')),
+    osImage: mostly(machine.osImage, undefined, '00'.repeat(32)),
+    appId: mostly(undefined, appId, '00'.repeat(20)),
+    challenge: mostly(CHALLENGE, undefined, undefined, '00'.repeat(32)),
+    reportData: mostly(undefined, undefined, '01'),
+    gpus: gpus > 0 ? mostly(gpus, undefined, gpus + 1) : mostly(undefined, undefined, 1),
+    inFile: fc.boolean(),
+    platforms: mostly<string[] | undefined>([platform], undefined),
+    gcpProjects: fc.constant(platform === 'gcp-tdx' ? ANYWHERE.gcpProjects : undefined),
+    accept: fc.oneof(fc.constant([]), { arbitrary: fc.subarray(NAMES, { minLength: NAMES.length - 2 }), weight: 5 }),
+  });
 }
 
-/** The names without which a strict verdict must not accept this, worked out from its checks alone. */
+/** The names without which a verdict must not accept this, worked out from its checks alone. */
 function namesNeeded({ checks }: EvidenceVerdict, platform: DevelopmentPlatform): string[] {
   const ofWarnings = checks.flatMap(({ name, tier, value }): string[] => {
     if (tier !== 'warning') return [];
@@ -65,11 +58,16 @@ function namesNeeded({ checks }: EvidenceVerdict, platform: DevelopmentPlatform)
         : [`no name accepts ${name}`];
   });
   const isFresh = checks.some(({ name, tier }) => name === 'report-data' && tier === 'affirming');
+  const isBound = checks.some(({ name, tier }) => name === 'binding' && tier === 'affirming');
   const ofPlatform = {
-    'sev-snp': ['unchecked-firmware', 'unchecked-revocation'],
+    'sev-snp': ['unchecked-firmware'],
     'nitro-tpm': ['nitro-tpm'],
   } as Record<string, string[]>;
-  return [...ofWarnings, ...(isFresh ? [] : ['certificate-key']), ...(ofPlatform[platform] ?? [])];
+  return [
+    ...ofWarnings,
+    ...(isFresh ? [] : [isBound ? 'certificate-key' : 'recording']),
+    ...(ofPlatform[platform] ?? []),
+  ];
 }
 
 const MACHINES: [DevelopmentPlatform, 'UpToDate' | 'OutOfDate', number][] = [
@@ -99,21 +97,21 @@ it.each(sampleOf('same verdict', MACHINES, 3))(
       expect(pageState).not.toBe('accepted');
       if (verdict === null) return;
       const { accepted, rows, summary } = verdict;
-      seen.add(`${question.strict ? 'strict' : 'plain'} ${accepted ? 'accepts' : 'refuses'}`);
+      seen.add(accepted ? 'accepts' : 'refuses');
       expect(rows.some(({ result }) => result === 'failed')).toBe(!accepted);
       if (!accepted) return;
       expect(summary).toMatch(/^SIMULATED/);
       for (const { name, result } of rows.filter((row) => row.name !== 'evidence' && row.result !== 'passed'))
         expect(summary).toContain(result === 'warning' ? name : `${name} not checked`);
-      if (!question.strict) return;
       expect(question.accept).toEqual(expect.arrayContaining(namesNeeded(verdict, platform)));
       const passed = rows.filter(({ result }) => result === 'passed').map(({ name }) => name);
-      expect(passed).toEqual(expect.arrayContaining(['application', 'operating system']));
+      expect(
+        passed.includes('application') || question.accept.includes('any-application') || platform === 'nitro',
+      ).toBe(true);
+      expect(passed.includes('operating system') || question.accept.includes('any-os-image')).toBe(true);
     });
     await fc.assert(property, { seed: 33, numRuns: 40 });
-    // Without the firmware of the simulated GCP machine, its image is never accepted.
-    const strictly = platform === 'gcp-tdx' ? [] : ['strict accepts'];
-    expect([...seen].toSorted()).toEqual(['plain accepts', 'plain refuses', ...strictly, 'strict refuses']);
+    expect([...seen].toSorted()).toEqual(['accepts', 'refuses']);
   },
 );
 
@@ -123,7 +121,7 @@ it.each([false, true])(
     const machine = await startMachine('tdx');
     const ask = await fourVerifiers(machine);
     const evidence = Buffer.from(JSON.stringify((await call(null, `${machine.url}/attestation`, null)).json));
-    const question = { evidence, osImage: machine.osImage, inFile, strict: false, accept: [] };
+    const question = { evidence, osImage: machine.osImage, inFile, accept: OTHER_DEMANDS };
     const { verdict } = await ask(question);
     const { deviceId, mrAggregated } = (verdict?.claims['appInfo'] ?? {}) as Record<string, string>;
     const edition = Number(verdict?.checks.find(({ name }) => name === 'tcb-evaluation-number')?.value);

@@ -6,20 +6,19 @@ import type { EvidenceSource } from '../../src/attestation/evidence/evidence-sou
 import { createQuoter } from '../../src/guest-agent/quote.js';
 import { REPORT_DATA_TAG, taggedReportData } from '../../src/lib/crypto/report-data.js';
 import { hex } from '../../src/lib/encoding/hex.js';
-import { demandingRevocationList } from '../../src/verifier/upstream-verdict.js';
 import { testApp } from '../support/development-kms.js';
 import { imageWith } from '../support/images/image-variants.js';
 import { snpGuest, tdxLiteGuest } from '../support/images/small-image-guests.js';
 import { archiveOf, hashOf, serveArchive, SMALL_IMAGE } from '../support/images/small-image.js';
 import { attestationOf, CHALLENGE, machineOn } from '../support/verifier/machines.js';
 import { startTestVerifier } from '../support/verifier/running-verifier.js';
-import { verdictOn, WITHOUT_AMD_LISTS } from '../support/verifier/verdicts.js';
+import { verdictOn } from '../support/verifier/verdicts.js';
 import { ordinaryTags } from '../support/challenge-tags.js';
+import { ONE_CHECK_FIELDS } from '../support/verifier/one-check.js';
 
 const DEVELOPMENT = imageWith({ is_dev: true });
 const FORGED = new Uint8Array(48).fill(7);
-const STRICT = {
-  strict: true,
+const DEMANDS = {
   accept: ['simulated', 'unchecked-firmware', 'unchecked-revocation'],
   challenge: CHALLENGE,
   composeHash: hex(testApp('small image').composeHash),
@@ -121,10 +120,10 @@ it(
         const evidenceText = JSON.stringify(request);
         const osImageHash = hashOf(name === 'development' ? DEVELOPMENT : SMALL_IMAGE);
         const { status, json } = await post('/verify', request);
-        const { rows } = await client.verify({ evidenceText, osImageHash, ...STRICT });
+        const { rows } = await client.verify({ evidenceText, osImageHash, ...DEMANDS });
         if (rows.some((row) => row.name === 'operating system' && row.result === 'passed')) {
           expect(['sound', 'snp']).toContain(name);
-          seen.add(`strict ${name}`);
+          seen.add(`passed ${name}`);
         }
         expect(status).toBe(200);
         if (json['is_valid'] !== true) return;
@@ -132,14 +131,17 @@ it(
         seen.add(`valid ${name}`);
         const details = json['details'] as { app_info: { os_image_hash: string }; os_image_is_dev: unknown };
         const named = details.app_info.os_image_hash;
-        expect(await client.verify({ evidenceText, osImageHash: named })).toMatchObject({ accepted: true });
+        const accept = [...ONE_CHECK_FIELDS.accept, 'development-image'];
+        expect(await client.verify({ evidenceText, osImageHash: named, ...ONE_CHECK_FIELDS, accept })).toMatchObject({
+          accepted: true,
+        });
         expect(details.os_image_is_dev === true).toBe(named === hashOf(DEVELOPMENT));
       },
     );
     await fc.assert(property, { seed: 1, numRuns: 200 });
     expect([...seen].toSorted()).toEqual([
-      'strict snp',
-      'strict sound',
+      'passed snp',
+      'passed sound',
       'valid development',
       'valid otherSnpImage',
       'valid snp',
@@ -148,23 +150,14 @@ it(
   },
 );
 
-it.each(['request', 'expect file'])(
-  'downloads a described image only for a strict %s, and then knows its type',
-  async (place) => {
-    const { server, post, client } = await startWithImages();
-    const [attestation, hash] = [await attestationOf(tdxLiteGuest(DEVELOPMENT)), hashOf(DEVELOPMENT)];
-    const lax = { evidenceText: attestation, osImageHash: hash };
-    expect((await client.verify(lax)).summary).not.toContain('development');
-    expect(server.asked).toEqual([]);
-    const inFile = { strict: false, expectFile: JSON.stringify({ version: 1, osImages: [hash], strict: true }) };
-    expect((await client.verify({ ...lax, ...STRICT, ...(place === 'request' ? {} : inFile) })).code).toBe(
-      'WARNING_NOT_ACCEPTED',
-    );
-    expect((await client.verify(lax)).summary).toContain('a development image');
-    expect((await post('/verify', { attestation })).json).toMatchObject({ details: { os_image_is_dev: true } });
-    expect(server.asked).toEqual([`/${hash}`]);
-  },
-);
+it('downloads a described image once, and then knows its type', async () => {
+  const { server, post, client } = await startWithImages();
+  const [attestation, hash] = [await attestationOf(tdxLiteGuest(DEVELOPMENT)), hashOf(DEVELOPMENT)];
+  const { code } = await client.verify({ evidenceText: attestation, osImageHash: hash, ...DEMANDS });
+  expect(code).toBe('WARNING_NOT_ACCEPTED');
+  expect((await post('/verify', { attestation })).json).toMatchObject({ details: { os_image_is_dev: true } });
+  expect(server.asked).toEqual([`/${hash}`]);
+});
 
 it.each(['lite', 'legacy'])(
   'POST /verify reads the image of a machine that describes it and says %s',
@@ -190,22 +183,8 @@ it.each([
   const { machine, ...code } = machineOn('tdx');
   const { mrTd: mrtd, rtmr0, rtmr1, rtmr2 } = (await verdictOn(machine)).claims['launch'] as Record<string, string>;
   const { client } = await startWithImages(isListed ? { [code.osImageHash]: [{ mrtd, rtmr0, rtmr1, rtmr2 }] } : {});
-  const { summary } = await client.verify({ ...STRICT, ...code, evidenceText: await attestationOf(machine) });
-  expect(summary).toBe(`SIMULATED, application and operating system as expected${more}`);
-});
-
-it("demands AMD's revocation list for real hardware", async () => {
-  const real = { ...(await verdictOn(machineOn('sev-snp').machine, { sources: WITHOUT_AMD_LISTS })), simulated: false };
-  const judged = (changed: object) =>
-    demandingRevocationList({ verdict: { ...real, ...changed }, confirmed: null }).verdict;
-  expect(judged({})).toMatchObject({ accepted: false, refusal: { code: 'COLLATERAL_UNAVAILABLE' } });
-  for (const changed of [
-    { claims: { revocation: 'not revoked' } },
-    { claims: {} },
-    { simulated: true },
-    { accepted: false },
-  ])
-    expect(judged(changed)).toEqual({ ...real, ...changed });
+  const { summary } = await client.verify({ ...DEMANDS, ...code, evidenceText: await attestationOf(machine) });
+  expect(summary).toBe(`SIMULATED, application and operating system as expected, connection not checked${more}`);
 });
 
 it('refuses a bare report of SEV-SNP in the place of a quote', async () => {

@@ -18,7 +18,7 @@ async function judged(form: Partial<Form>) {
     requested.push(url);
     throw new TypeError('Failed to fetch');
   };
-  return { ...(await judgeForm({ source, strict: true, ...form }, { fetch, now: new Date() })), requested };
+  return { ...(await judgeForm({ source, ...form }, { fetch, now: new Date() })), requested };
 }
 
 test.each<readonly [Partial<Form>, string]>([
@@ -35,7 +35,10 @@ test.each<readonly [Partial<Form>, string]>([
   [{ roots: [file('no certificate')] }, 'root 1'],
   [{ gpus: '2x' }, 'number of GPUs'],
   [{ accept: 'outofdate' }, '"outofdate"'],
-  [{ accept: 'OutOfDate', strict: false }, 'accept needs strict'],
+  [{ platforms: 'gcp' }, 'platforms'],
+  [{ gcpProjects: 'my-project' }, 'gcpProjects'],
+  [{ kmsRoots: 'ab' }, 'kmsRoots'],
+  [{ minTcbEvaluation: '1e1' }, "Intel's ratings"],
   [{ at: 'tomorrow' }, 'time to judge at'],
 ])('a wrong field is named before anything is requested: %#', async (form, summary) => {
   expect(await judged(form)).toMatchObject({

@@ -1,6 +1,6 @@
 // Saved evidence, on the page as it is opened from disk.
 import { randomUUID } from 'node:crypto';
-import { mkdtemp, readFile, rm, writeFile } from 'node:fs/promises';
+import { mkdtemp, readFile, rm, utimes, writeFile } from 'node:fs/promises';
 import { tmpdir } from 'node:os';
 import { join } from 'node:path';
 import { afterAll, beforeAll, expect, test, type TestContext } from 'vitest';
@@ -21,6 +21,7 @@ import { click, enter, expectAccessible, text } from '../support/looking.js';
 import { crl } from '../support/mini-ca.js';
 import { root } from '../support/packed-package.js';
 import { buildVerifierPage, choose, judgeAt, pressVerify, verifySaved } from '../support/verifier-page.js';
+import { OTHER_DEMANDS } from '../support/verifier/one-check.js';
 
 const vector = (file: string): string => join(root, 'test/vectors/evidence', file);
 const SIMULATED = { state: 'unproven', headline: 'Simulated hardware: this proves nothing' };
@@ -39,11 +40,12 @@ async function saved(name: string, content: string | Uint8Array): Promise<string
   return join(folder, name);
 }
 
-/** Opens the page, and turns Strict off. */
-function withLenientPage(context: TestContext, use: (page: Page) => Promise<void>): Promise<void> {
+/** Opens the page, and accepts what saved evidence without expectations lacks. */
+function withOneCheck(context: TestContext, use: (page: Page) => Promise<void>): Promise<void> {
   needChromium(context);
   return withPage(url, join(folder, randomUUID()), async (page) => {
-    await click(page, 'strict');
+    await enter(page, 'accept', OTHER_DEMANDS.join(', '));
+    await enter(page, 'platforms', 'tdx, nitro, sev-snp, nitro-tpm');
     await use(page);
   });
 }
@@ -51,7 +53,7 @@ function withLenientPage(context: TestContext, use: (page: Page) => Promise<void
 test(
   'the page gives the verdict in a few words, and the whole summary under them',
   (context) =>
-    withLenientPage(context, async (page) => {
+    withOneCheck(context, async (page) => {
       await judgeAt(page, evidenceIndex.made_at);
       await choose(page, 'collateral', [vector('collateral.json')]);
       const foreign = await verifySaved(page, vector('tdx.bin'));
@@ -63,7 +65,7 @@ test(
       expect(await pressVerify(page)).toMatchObject({
         ...SIMULATED,
         summary: expect.stringMatching(
-          /^SIMULATED, application not checked, operating system not checked, challenge not checked, judged at \S+ and not now$/,
+          /^SIMULATED, application not checked, operating system not checked, challenge not checked, connection not checked, judged at \S+ and not now$/,
         ),
       });
       expect(await verifySaved(page, vector('tdx-body-bit-flipped.bin'))).toMatchObject({
@@ -84,9 +86,55 @@ test(
 );
 
 test(
+  'a field is used or refused, and a missing service fails no row',
+  (context) =>
+    withOneCheck(context, async (page) => {
+      await choose(page, 'roots', [vector('roots/tdx.pem')]);
+      await choose(page, 'collateral', [await saved('nothing.json', '[]')]);
+      await page.evaluate("for (const part of document.querySelectorAll('details')) part.open = true");
+      const refusal = (summary: string) => ({
+        headline: 'No verdict: check what you entered',
+        summary: expect.stringContaining(summary),
+      });
+
+      await judgeAt(page, evidenceIndex.made_at);
+      const undecided = await verifySaved(page, vector('tdx.bin'));
+      expect(undecided).toMatchObject({ state: 'unproven', headline: "No verdict: the vendor's data is missing" });
+      expect(Object.values(undecided.rows).filter((row) => row.startsWith('Failed'))).toEqual([]);
+      expect(undecided.rows['evidence']).toMatch(/^Not checked/);
+
+      await enter(page, 'at', '');
+      await page.evaluate("document.getElementById('at').focus()");
+      for (const digit of '01022027')
+        await page.send('Input.dispatchKeyEvent', { type: 'keyDown', key: digit, text: digit });
+      expect(await pressVerify(page)).toMatchObject(refusal('“Time to judge at” is not complete'));
+      await judgeAt(page, evidenceIndex.made_at);
+
+      const texts = await page.evaluate<string[]>(
+        "[...document.querySelectorAll('input[type=text]')].map(({ id }) => id)",
+      );
+      for (const id of texts.filter((one) => one !== 'accept')) {
+        for (const wrong of [' ', '?']) {
+          await enter(page, id, wrong);
+          expect((await pressVerify(page)).headline, `"${wrong}" in ${id}`).toBe('No verdict: check what you entered');
+        }
+        await enter(page, id, '');
+      }
+
+      const path = await saved('changing.json', '{}');
+      await choose(page, 'expect', [path]);
+      await pressVerify(page);
+      await writeFile(path, '{"version":1}');
+      await utimes(path, 1, 1);
+      expect(await pressVerify(page)).toMatchObject(refusal('changing.json has changed'));
+    }),
+  180_000,
+);
+
+test(
   'GPUs are checked when their number is expected',
   (context) =>
-    withLenientPage(context, async (page) => {
+    withOneCheck(context, async (page) => {
       const at = (name: string): string => join(folder, name);
       await writeMachineWithGpus(folder);
       await judgeAt(page, clock());
@@ -128,7 +176,7 @@ test(
 test(
   'an SEV-SNP report is judged with certificate files and a minimum',
   (context) =>
-    withLenientPage(context, async (page) => {
+    withOneCheck(context, async (page) => {
       const amd = machine({ keys: 'rsa' });
       await judgeAt(page, NOW);
       await choose(page, 'collateral', [await saved('offline.json', '[]')]);
@@ -155,7 +203,7 @@ test(
 test(
   'a NitroTPM is never shown as an enclave',
   (context) =>
-    withLenientPage(context, async (page) => {
+    withOneCheck(context, async (page) => {
       await judgeAt(page, clock());
       await choose(page, 'roots', [await saved('aws.der', createDevelopmentNitroPki(SEED).root)]);
       const evidence = await saved('ec2.bin', encodeAttestation(await nitroTpm().attest(new Uint8Array(64))));
@@ -169,9 +217,9 @@ test(
 );
 
 test(
-  'pasted evidence is judged by an expect file, whose strictness the switch cannot undo',
+  'pasted evidence is judged by an expect file, in which strict has no effect',
   (context) =>
-    withLenientPage(context, async (page) => {
+    withOneCheck(context, async (page) => {
       const { evidence, published, measurements, collateral, tdxRoot } = await publishedApplication();
       const expecting = async (more: object): ReturnType<typeof pressVerify> => {
         await choose(page, 'expect', [await saved(`${randomUUID()}.json`, JSON.stringify({ ...published, ...more }))]);
@@ -190,15 +238,16 @@ test(
       expect(await text(page, 'facts')).toContain(published.appId);
       expect((await expecting({ kmsRoots: ['00'.repeat(91)] })).headline).toBe('Refused: keys from another KMS');
       expect((await expecting({ gpus: 1 })).summary).toMatch(/^REFUSED .*GPU/);
-      expect(await expecting({ strict: true })).toMatchObject({
+      await enter(page, 'accept', 'simulated');
+      expect(await expecting({ strict: false })).toMatchObject({
         state: 'refused',
-        notes: expect.stringContaining('because the expect file demands that'),
+        notes: expect.stringContaining('give “recording” in “Findings to accept”'),
       });
       await expectAccessible(page, 'verifier-saved');
 
       await page.evaluate("document.querySelector('#expect + button').click()");
       expect(await text(page, 'headline')).toBe('');
-      expect((await pressVerify(page)).rows['application']).toMatch(/^Not checked/);
+      expect((await pressVerify(page)).rows['application']).toMatch(/^Failed: no compose file/);
     }),
   180_000,
 );
@@ -206,7 +255,7 @@ test(
 test(
   'an answer of the SDK passes for its own challenge only, on every platform',
   (context) =>
-    withLenientPage(context, async (page) => {
+    withOneCheck(context, async (page) => {
       for (const platform of PLATFORMS) {
         const { agent, trust } = await startMachine(platform);
         const client = new DstackClient(agent.directory.dstackSock);

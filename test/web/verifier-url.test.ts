@@ -100,7 +100,7 @@ test('from a static host: one request on the click, and a verdict that lasts as 
     expect(await page.evaluate('document.body.innerText')).not.toMatch(/Genuine|Passed|Instance id/);
     expect((await pressVerify(page)).headline).toBe('Refused: too little to compare with');
     await expectAccessible(page, 'verifier-refused');
-    await click(page, 'strict');
+    await enter(page, 'accept', 'any-application, any-os-image');
     expect(await pressVerify(page)).toMatchObject({
       state: 'unproven',
       headline: 'Genuine hardware, unknown application',
@@ -190,7 +190,7 @@ test('where the browser may not read the address, the visitor fetches evidence f
     await enter(page, 'response', response);
     expect((await pressVerify(page)).rows).toMatchObject({
       challenge: expect.stringMatching(/^Passed/),
-      connection: expect.stringContaining("a browser does not show the server's TLS key"),
+      connection: expect.stringContaining("does not see the server's TLS key"),
     });
 
     // The next request has a new challenge, which the old response does not answer.

@@ -10,8 +10,8 @@ const NAMES = {
   cloud: 'Cloud',
 };
 
-/** On these platforms a strict verdict needs one more option. */
-const STRICT_NEEDS = {
+/** On these platforms a verdict needs one more option. */
+const PLATFORM_NEEDS = {
   'AMD SEV-SNP': [
     '--sev-snp-tcb-requirements minimum.json',
     'AMD publishes no firmware status. Write the oldest firmware that you accept into minimum.json, as docs/guides/sev-snp.md shows.',
@@ -68,9 +68,9 @@ function sentences({ platform, development, unhealthy }) {
 /** The command holds nothing that the machine says about its code: that is what it is there to check. */
 function showCommand({ platform, development, shows_measurements }) {
   const [option, why] =
-    development && platform === 'AMD SEV-SNP' ? SIMULATED_SNP : (STRICT_NEEDS[platform] ?? ['', '']);
+    development && platform === 'AMD SEV-SNP' ? SIMULATED_SNP : (PLATFORM_NEEDS[platform] ?? ['', '']);
   const file = development ? '"$DSTACK_DEV_DIR/clients/expect.json"' : 'expect.json';
-  const words = ['dstack verify', shellWord(location.origin), `--expect ${file}`, '--strict', option];
+  const words = ['dstack verify', shellWord(location.origin), `--expect ${file}`, option];
   showWords('command', [...words, development ? '--dev' : '']);
   show('about-platform', why);
   element('about-dev').hidden = !development;

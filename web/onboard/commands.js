@@ -3,10 +3,14 @@
 import { element, shellWord, show, showWords } from './parts.js';
 
 /** The files that `dstack dev` writes into its folder. */
-const SIMULATOR = ['--collateral "${DSTACK_DEV_DIR:-.}/collateral.json"', '--root "${DSTACK_DEV_DIR:-.}/tdx-root.pem"'];
+const SIMULATOR = [
+  '--collateral "${DSTACK_DEV_DIR:-.}/collateral.json"',
+  '--root "${DSTACK_DEV_DIR:-.}/tdx-root.pem"',
+  '--accept simulated,root-keys,any-application,any-os-image',
+];
 const SNP_MINIMUM = '--sev-snp-tcb-requirements minimum.json';
 /** @type {Record<string, string>} */
-const STRICT_NEEDS = { 'dstack-amd-sev-snp': SNP_MINIMUM, 'dstack-aws-nitro-tpm': '--accept nitro-tpm' };
+const PLATFORM_NEEDS = { 'dstack-amd-sev-snp': SNP_MINIMUM, 'dstack-aws-nitro-tpm': '--accept nitro-tpm' };
 
 /**
  * @typedef {object} Status the fields of `/status.json` that the commands depend on
@@ -19,9 +23,9 @@ const STRICT_NEEDS = { 'dstack-amd-sev-snp': SNP_MINIMUM, 'dstack-aws-nitro-tpm'
 
 /** @param {Status} status */
 export function showVerifying({ simulated, machine }) {
-  const strict = ['--online', '--expect expect.json', '--strict', '--accept root-keys'];
-  // A KMS that simulates its own machine has no compose file, so there is nothing that a strict verdict could expect.
-  const options = simulated ? SIMULATOR : [...strict, STRICT_NEEDS[machine?.tee_variant ?? ''] ?? ''];
+  const usual = ['--online', '--expect expect.json', '--accept root-keys'];
+  // A KMS that simulates its own machine has no compose file, so there is no code that a verdict could expect.
+  const options = simulated ? SIMULATOR : [...usual, PLATFORM_NEEDS[machine?.tee_variant ?? ''] ?? ''];
   showWords('verify-command', ['dstack verify bootstrap.json', ...options]);
   element('on-hardware').hidden = simulated;
   element('on-simulator').hidden = !simulated;

@@ -1,5 +1,4 @@
 // From the values of the form to the options of the shared verdict. The page adds no check and drops none.
-import { ANY_TCB } from '../../src/attestation/appraisal/policy.js';
 import { knownImages, publicServices, recordedSources } from '../../src/attestation/library/reference-values.js';
 import type { Fetch } from '../../src/attestation/public-services.js';
 import type { Sources } from '../../src/attestation/sources.js';
@@ -13,6 +12,7 @@ import { readJson } from '../../src/lib/encoding/json.js';
 import { CollateralError } from '../../src/lib/errors/collateral-error.js';
 import { readOrThrow } from '../../src/lib/errors/format-error.js';
 import { VerifyInputError } from '../../src/lib/errors/verify-input-error.js';
+import { FIELD_NAMES } from './field-names.js';
 
 export interface ChosenFile {
   readonly name: string;
@@ -37,16 +37,18 @@ export interface UrlSource {
 /** Texts are as they were typed. An empty one is the same as none. */
 export interface Form {
   readonly source: SavedSource | UrlSource;
-  readonly strict: boolean;
   /** Names, with spaces or commas between them. */
   readonly accept?: string;
   readonly expect?: ChosenFile | undefined;
   readonly compose?: ChosenFile | undefined;
   readonly osImage?: string;
   readonly appId?: string;
-  /** Hex values, with spaces or commas between them. */
+  /** These five are lists, with spaces or commas between them. */
+  readonly kmsRoots?: string;
   readonly devices?: string;
   readonly mrAggregated?: string;
+  readonly platforms?: string;
+  readonly gcpProjects?: string;
   readonly minTcbEvaluation?: string;
   readonly measurements?: ChosenFile | undefined;
   readonly snpMinimum?: ChosenFile | undefined;
@@ -66,7 +68,7 @@ export interface Surroundings {
 
 /** @throws VerifyInputError */
 export function optionsOf(form: Form, { fetch, now }: Surroundings): AnswerOptions {
-  const { strict, measurements, snpMinimum, collateral, roots = [], amdCertificates = [], at = '' } = form;
+  const { measurements, snpMinimum, collateral, roots = [], amdCertificates = [], at = '' } = form;
   // Google's certificates name http URLs, which a page loaded over https may not ask.
   const secureFetch: Fetch = (url, options) => fetch(url.replace(/^http:/, 'https:'), options);
   return {
@@ -78,13 +80,15 @@ export function optionsOf(form: Form, { fetch, now }: Surroundings): AnswerOptio
     // The verdict checks the form of this list.
     sevSnpTcbRequirements: snpMinimum && (jsonIn(snpMinimum) as AnswerOptions['sevSnpTcbRequirements']),
     images: knownImages(measurements?.bytes ?? {}),
-    tcb: ANY_TCB,
     expected: expectedOf(form),
-    strict,
+    composeFile: form.compose?.bytes,
+    inputNames: FIELD_NAMES,
     accept: wordsOf(form.accept),
     gpuTolerate: wordsOf(form.gpuTolerate),
   };
 }
+
+const LISTS = ['kmsRoots', 'devices', 'mrAggregated', 'platforms', 'gcpProjects'] as const;
 
 function expectedOf(form: Form): Expected {
   const { source, expect, compose, appId, osImage, gpus = '', minTcbEvaluation = '' } = form;
@@ -93,7 +97,9 @@ function expectedOf(form: Form): Expected {
     .map(([name, text = '']) => [name, text.replaceAll(/\s/g, '')])
     .filter(([, text]) => text !== '');
   if (!/^\d{0,3}$/.test(gpus.trim())) throw new VerifyInputError('USAGE', 'the number of GPUs is not a number');
-  const lists = Object.entries({ devices: wordsOf(form.devices), mrAggregated: wordsOf(form.mrAggregated) });
+  if (!/^\d{0,9}$/.test(minTcbEvaluation.trim()))
+    throw new VerifyInputError('USAGE', "the oldest edition of Intel's ratings is not a number");
+  const lists = LISTS.map((name) => [name, wordsOf(form[name])] as const);
   const given: Expected = {
     ...Object.fromEntries([...typed, ...lists.filter(([, values]) => values.length > 0)]),
     ...(minTcbEvaluation.trim() === '' ? {} : { minimumTcbEvaluationNumber: Number(minTcbEvaluation) }),

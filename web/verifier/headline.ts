@@ -23,6 +23,8 @@ const REFUSALS: Readonly<Partial<Record<Refusal['code'], string>>> = {
   APP_ID_MISMATCH: 'another application',
   COMPOSE_HASH_MISMATCH: 'another application',
   KMS_ROOT_MISMATCH: 'keys from another KMS',
+  PLATFORM_MISMATCH: 'another platform',
+  GCP_PROJECT_MISMATCH: 'another Google Cloud project',
   MEASUREMENT_MISMATCH: 'another measurement',
   DEVICE_MISMATCH: 'another machine',
   EXPECTATION_MISSING: 'too little to compare with',

@@ -1,6 +1,6 @@
 // The page without its DOM: from the values of the form to what it shows.
 import { judgeAnswer } from '../../src/attestation/verdict/judge-answer.js';
-import { attestationUrl, type Get, getWith, judgeUrl } from '../../src/attestation/verdict/judge-url.js';
+import { attestationUrl, type Get, getWith, judgeUrl, originOf } from '../../src/attestation/verdict/judge-url.js';
 import type { AnswerOptions } from '../../src/attestation/verdict/request.js';
 import type { EvidenceVerdict } from '../../src/attestation/verdict/verdict.js';
 import { printable } from '../../src/lib/encoding/printable.js';
@@ -21,12 +21,6 @@ export interface Shown extends Headline {
   readonly requestByHand: string | null;
 }
 
-const PASTED = {
-  takesUnboundGpus: false,
-  withoutCertificate:
-    "a browser does not show the server's TLS key: evidence of another machine may have been passed on",
-};
-
 export async function judgeForm(form: Form, surroundings: Surroundings): Promise<Shown> {
   let requestByHand: string | null = null;
   try {
@@ -35,19 +29,23 @@ export async function judgeForm(form: Form, surroundings: Surroundings): Promise
     return {
       ...headlineOf(verdict, Boolean(form.at)),
       summary: printable(verdict.summary),
-      notes: notesOf(verdict, form, options),
+      notes: notesOf(verdict, form),
       verdict,
       error: null,
       requestByHand,
     };
   } catch (error) {
     if (!(error instanceof VerifyInputError)) throw error;
-    const headline: Headline =
-      error.code === 'UNAVAILABLE'
-        ? { state: 'unproven', headline: 'No verdict: the server gave no evidence' }
-        : { state: 'refused', headline: 'No verdict: check what you entered' };
-    return { ...headline, summary: printable(messageChain(error)), notes: [], verdict: null, error, requestByHand };
+    return { ...withoutVerdict(error), requestByHand };
   }
+}
+
+export function withoutVerdict(error: VerifyInputError): Shown {
+  const headline: Headline =
+    error.code === 'UNAVAILABLE'
+      ? { state: 'unproven', headline: 'No verdict: the server gave no evidence' }
+      : { state: 'refused', headline: 'No verdict: check what you entered' };
+  return { ...headline, summary: printable(messageChain(error)), notes: [], verdict: null, error, requestByHand: null };
 }
 
 async function judgeSource(
@@ -63,10 +61,12 @@ async function judgeSource(
   const { challenge, response } = source;
   const address = source.url.trim();
   if (address === '') throw new VerifyInputError('USAGE', 'Enter the address of the application.');
-  if (response !== undefined)
-    return (await judgeAnswer(response, { ...options, expected: { ...options.expected, challenge } }, PASTED)).verdict;
-  const get: Get = (url) =>
-    getWith(fetch)(url).catch((error: unknown) => {
+  if (response !== undefined) {
+    const origin = originOf(attestationUrl(address, challenge, false));
+    return (await judgeAnswer(response, { ...options, expected: { ...options.expected, challenge } }, origin)).verdict;
+  }
+  const get: Get = (url, maxBytes) =>
+    getWith(fetch)(url, maxBytes).catch((error: unknown) => {
       onUnreadable(attestationUrl(address, challenge, options.expected?.gpus !== undefined));
       throw error;
     });

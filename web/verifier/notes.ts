@@ -1,25 +1,18 @@
 import { QuoteWithoutTpm } from '../../src/attestation/launch/refusals.js';
-import { checkOf, isEnclave } from '../../src/attestation/verdict/check.js';
-import type { AnswerOptions } from '../../src/attestation/verdict/request.js';
-import type { CheckName, EvidenceVerdict, Refusal } from '../../src/attestation/verdict/verdict.js';
+import { checkOf, isEnclave, isSevSnp } from '../../src/attestation/verdict/check.js';
+import type { EvidenceVerdict, Refusal } from '../../src/attestation/verdict/verdict.js';
 import { composeHint } from '../../src/cli/verify/compose-hint.js';
+import { MORE, SOURCES } from './field-names.js';
 import type { Form } from './form.js';
 
-const MORE = 'under “Expect more, or accept a finding”';
-const SOURCES = 'under “Collateral, roots and time”';
-const BY_NAME = `If you accept the risk of one of Intel's statuses or advisories, enter its name ${MORE}.`;
 const MEASUREMENTS = `Choose a file with measurements of OS images that you trust, ${MORE}.`;
-const EXPECT = "Choose the owner's expect.json. To see what can be checked without it, turn off Strict.";
 const IMAGE_TYPE =
   'This page cannot tell a development image, which lets the host log in. “dstack verify --image-url” can.';
-const CONNECTION = 'A browser cannot check that its connection ends in this machine. “dstack verify --connection” can.';
+const CONNECTION = 'A browser cannot check that its connection ends in this machine. “dstack verify” can.';
 
 /** Advice for refusals that a field of the page resolves. */
 const BY_CODE: Readonly<Partial<Record<Refusal['code'], string>>> = {
-  SIMULATED_HARDWARE: `For a test on simulated hardware, enter “simulated” ${MORE}.`,
   ISSUER_UNKNOWN: `Only simulated hardware has a root other than its vendor's. For a test, choose that root ${SOURCES}.`,
-  TCB_STATUS_NOT_ACCEPTED: BY_NAME,
-  ADVISORY_NOT_ACCEPTED: BY_NAME,
   COLLATERAL_UNAVAILABLE: `The vendor's service may be down, or closed to browsers. Try again, or choose a file of “dstack collateral fetch” ${SOURCES}.`,
   SNP_ROOT_NOT_CONFIGURED:
     "Your root certificate is of another line of processors. Remove it: AMD's roots are built in.",
@@ -29,28 +22,21 @@ const BY_CODE: Readonly<Partial<Record<Refusal['code'], string>>> = {
     'A Nitro Enclave is its image: expect the hash of that, and no compose file. A quote alone lacks the event log.',
 };
 
-/** By the check that lacks an expectation. */
-const MISSING: Readonly<Partial<Record<CheckName, string>>> = {
-  'report-data': 'Enter the challenge that you sent for this evidence, or verify the live address.',
-  'compose-hash': EXPECT,
-  'os-image-hash': `Choose an expect.json that lists OS images, or enter the hash of the image ${MORE}.`,
-};
-
 /** Sentences under the summary: what the visitor can do, and what they might overlook. */
-export function notesOf(verdict: EvidenceVerdict, form: Form, { expected }: AnswerOptions): readonly string[] {
+export function notesOf(verdict: EvidenceVerdict, form: Form): readonly string[] {
   const { refusal, simulated } = verdict;
   const hasImage = checkOf(verdict.checks, 'os-image-hash').tier !== 'none' && !isEnclave(verdict.checks);
   const saysSimulated = refusal === null || refusal.code === 'SIMULATED_HARDWARE';
   return [
     composeHint(verdict, form.compose?.bytes ?? null) ?? adviceOn(verdict),
+    ...verdict.nextSteps,
     refusal === null && !simulated && 'url' in form.source ? CONNECTION : null,
     refusal === null && !simulated && hasImage ? IMAGE_TYPE : null,
     simulated && !saysSimulated ? 'This evidence is of simulated hardware.' : null,
-    !form.strict && expected?.strict === true ? 'The verdict is strict, because the expect file demands that.' : null,
   ].filter((note) => note !== null);
 }
 
-function adviceOn({ checks, refusal, claims }: EvidenceVerdict): string | null {
+function adviceOn({ checks, refusal }: EvidenceVerdict): string | null {
   const failed = checks.find((check) => check.refusal !== null);
   if (failed === undefined || refusal === null) {
     const { tier, value } = checkOf(checks, 'gpus');
@@ -59,10 +45,8 @@ function adviceOn({ checks, refusal, claims }: EvidenceVerdict): string | null {
       : null;
   }
   if (refusal instanceof QuoteWithoutTpm) return null;
-  if (refusal.code === 'EXPECTATION_MISSING') return MISSING[failed.name] ?? null;
-  if (failed.name === 'revocation') return `Choose AMD's revocation list ${SOURCES}.`;
-  // Only SEV-SNP has this claim, and its firmware is judged by a minimum in place of a status.
-  if (failed.name === 'tcb-status' && claims['revocation'] !== undefined)
+  if (failed.name === 'revocation') return null;
+  if (refusal.code === 'TCB_STATUS_NOT_ACCEPTED' && isSevSnp(checks) && failed.value !== '')
     return `The firmware of SEV-SNP is compared with the file of minimum firmware ${MORE}.`;
   return BY_CODE[refusal.code] ?? null;
 }

@@ -43,7 +43,7 @@ function factsOf({ application, claims }) {
  * @param {string} summary
  */
 function itemOf({ name, result, detail }, summary) {
-  const said = result === 'failed' && summary.endsWith(detail) ? 'as said above' : detail;
+  const said = result !== 'passed' && summary.endsWith(`: ${detail}`) ? 'as said above' : detail;
   const item = tagged(
     'li',
     tagged('span', name),

@@ -1,15 +1,40 @@
 // Reads the form, and verifies when the visitor asks for it. A change of any field takes the verdict off the page.
 import { newChallenge } from '../../src/attestation/verdict/challenge.ts';
 import { messageChain } from '../../src/lib/errors/base.ts';
+import { VerifyInputError } from '../../src/lib/errors/verify-input-error.ts';
 import { element, shellWord, show } from '../parts.js';
-import { judgeForm } from './judge-form.ts';
+import { judgeForm, withoutVerdict } from './judge-form.ts';
 import { showResult } from './result.js';
 
 const value = (id) => element(id).value;
-const read = async (file) => ({ name: file.name, bytes: new Uint8Array(await file.arrayBuffer()) });
 const files = (id) => Promise.all([...element(id).files].map(read));
-const file = async (id) => (await files(id))[0];
 const pasted = (id) => (value(id).trim() === '' ? undefined : new TextEncoder().encode(value(id).trim()));
+
+/** A browser refuses to read a file that has changed since it was chosen. */
+async function read(chosen) {
+  const content = await chosen.arrayBuffer().catch(() => {
+    throw new VerifyInputError('INPUT_UNREADABLE', `${chosen.name} has changed or is gone. Choose it again.`);
+  });
+  return { name: chosen.name, bytes: new Uint8Array(content) };
+}
+
+async function file(id) {
+  const [first, ...others] = await files(id);
+  if (others.length === 0) return first;
+  throw new VerifyInputError('USAGE', `Only one file is judged at a time, and ${others.length + 1} were dropped.`);
+}
+
+/** A browser reports half a date as an empty field, and a field with only separators would expect nothing. */
+function refuseIncompleteFields() {
+  const isIncomplete = (input) => input.validity.badInput || /^[\s,]+$/.test(input.value);
+  const field = [...element('form').querySelectorAll('input')].find(
+    (one) => !one.closest('[hidden]') && isIncomplete(one),
+  );
+  if (field === undefined) return;
+  const label = [...field.labels[0].childNodes].filter(({ nodeName }) => nodeName !== 'SMALL');
+  const name = label.map(({ textContent }) => textContent).join('');
+  throw new VerifyInputError('USAGE', `“${name.trim()}” is not complete. Complete it, or empty it.`);
+}
 
 /** Aborted when its inputs change. */
 let running = new AbortController();
@@ -28,14 +53,17 @@ async function readSource() {
 }
 
 async function readForm() {
+  refuseIncompleteFields();
   return {
     source: await readSource(),
-    strict: element('strict').checked,
     accept: value('accept'),
     expect: await file('expect'),
     compose: await file('compose'),
     osImage: value('os-image'),
     appId: value('app-id'),
+    kmsRoots: value('kms-roots'),
+    platforms: value('platforms'),
+    gcpProjects: value('gcp-projects'),
     devices: value('devices'),
     mrAggregated: value('mr-aggregated'),
     minTcbEvaluation: value('min-tcb-evaluation'),
@@ -66,7 +94,11 @@ async function verify() {
   showResult({ headline: 'Checking …' });
   const shown = await readForm()
     .then((form) => judgeForm(form, { fetch: privateFetch(signal), now: new Date() }))
-    .catch((error) => ({ headline: 'No verdict: this page failed', state: 'refused', summary: messageChain(error) }));
+    .catch((error) =>
+      error instanceof VerifyInputError
+        ? withoutVerdict(error)
+        : { headline: 'No verdict: this page failed', state: 'refused', summary: messageChain(error) },
+    );
   if (signal.aborted) return;
   if (shown.requestByHand) return offerRequestByHand(shown.requestByHand);
   // The copy of `dstack dev` begins with a verdict on its own address, where it passes on the agent's evidence.

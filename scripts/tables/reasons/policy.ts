@@ -20,7 +20,7 @@ export const POLICY = [
   },
   {
     codes: ['TCB_STATUS_NOT_ACCEPTED', 'ADVISORY_NOT_ACCEPTED'],
-    text: "The host's firmware is outdated, needs a setting, or has a published vulnerability. [Have the host updated](docs/guides/collateral.md#what-to-update), or [gain time](docs/guides/collateral.md#gain-time). On SEV-SNP, compare the host with your [minimum](docs/guides/sev-snp.md#minimum-firmware), which a strict verdict needs. A verifier can [accept a status and advisories by name](docs/guides/verifying-an-application.md#what-strict-demands)",
+    text: "The host's firmware is outdated, needs a setting, or has a published vulnerability. [Have the host updated](docs/guides/collateral.md#what-to-update), or [gain time](docs/guides/collateral.md#gain-time). On SEV-SNP, compare the host with your [minimum](docs/guides/sev-snp.md#minimum-firmware), which a verdict needs. A verifier can [accept a status and advisories by name](docs/guides/verifying-an-application.md#accepting-a-finding)",
   },
   {
     codes: ['TCB_EVALUATION_TOO_OLD'],
@@ -104,7 +104,7 @@ export const POLICY = [
   },
   {
     codes: ['KMS_ROOT_MISMATCH'],
-    text: "The machine's keys are not from a KMS in `kmsRoots`. After a rotation, get the owner's current expect file",
+    text: "The machine's keys are not from a KMS in `kmsRoots`, or the machine pins no root. After a rotation, get the owner's current expect file",
   },
   {
     codes: ['APP_ID_MISMATCH', 'COMPOSE_HASH_MISMATCH'],
@@ -136,18 +136,18 @@ export const POLICY = [
   },
   {
     codes: ['EXPECTATION_MISSING'],
-    text: 'A [strict verdict](docs/guides/verifying-an-application.md#what-strict-demands) lacks a challenge, the compose file or the OS image. Give the one that the message names',
+    text: 'The [verdict](docs/guides/verifying-an-application.md#what-a-verdict-demands) lacks a challenge, the compose file, the OS image, the KMS or the Google Cloud project. Give what its next steps name',
   },
   {
     codes: ['SIMULATED_HARDWARE'],
-    text: "A strict verdict refuses evidence under a root that is not the vendor's. For a simulator, add `--dev` or `--accept simulated`. For a real machine, leave out `--root`",
+    text: "A verdict refuses evidence under a root that is not the vendor's. For a simulator, add `--dev` or `--accept simulated`. For a real machine, leave out `--root`",
   },
   {
     codes: ['WARNING_NOT_ACCEPTED'],
-    text: 'A strict verdict refuses the finding that the message names. If the message gives a name for it, you can [accept it](docs/guides/verifying-an-application.md#what-strict-demands)',
+    text: 'The verdict refuses the finding that the message names. If the message gives a name for it, you can [accept it](docs/guides/verifying-an-application.md#what-a-verdict-demands)',
   },
   {
     codes: ['CONNECTION_NOT_ATTESTED'],
-    text: "The verified machine does not attest the [server's TLS key](docs/guides/verifying-an-application.md#the-connection). Connect past any proxy that terminates TLS, or ask the owner to name the key in the evidence",
+    text: "The verified machine does not attest the [server's TLS key](docs/guides/verifying-an-application.md#the-connection). Connect past any proxy that terminates TLS, or ask the owner to name the key in the evidence. Behind a gateway, `--accept forwarded` takes the risk",
   },
 ] as const satisfies readonly Row[];

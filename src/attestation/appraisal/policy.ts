@@ -46,7 +46,7 @@ export const STRICT_POLICY: AppraisalPolicy = {
 };
 
 /**
- * For evidence shown to people, who then judge the platform themselves: accepts any status and advisory that the vendor
+ * For callers that report the firmware and leave it to others: accepts any status and advisory that the vendor
  * has not revoked.
  */
 export const ANY_TCB: Pick<AppraisalPolicy, 'acceptedTcbStatuses' | 'acceptedAdvisoryIds'> = {

@@ -5,7 +5,21 @@ import { tryRead } from '../../lib/errors/format-error.js';
 
 /** The root CA key of the KMS that a `key-provider` event names; null for any other provider. */
 export function kmsRootIn(payload: Uint8Array | string): Uint8Array | null {
-  const provider = tryRead(() => readJson(payload));
-  const id = isJsonObject(provider) && provider['name'] === 'kms' ? provider['id'] : null;
+  const id = kmsIn(payload)?.['id'];
   return typeof id === 'string' && id !== '' ? parseHex(id) : null;
+}
+
+/** True if a `key-provider` event says that the keys are from a KMS, with or without its root. */
+export const namesKms = (payload: Uint8Array | string): boolean => kmsIn(payload) !== null;
+
+/** The reason why `kmsRootIn` finds none. */
+export function whyNoKmsRoot(payload: Uint8Array | string): string {
+  return namesKms(payload)
+    ? 'the machine has its keys from a KMS, but pins no root, so the evidence does not show which KMS that is'
+    : 'the evidence names no KMS as the source of its keys';
+}
+
+function kmsIn(payload: Uint8Array | string): Readonly<Record<string, unknown>> | null {
+  const provider = tryRead(() => readJson(payload));
+  return isJsonObject(provider) && provider['name'] === 'kms' ? provider : null;
 }

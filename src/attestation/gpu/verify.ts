@@ -48,6 +48,13 @@ export async function judgeGpus(
   return { ...appraise(answer), failures };
 }
 
+/** @throws CollateralError COLLATERAL_UNAVAILABLE */
+export function assertVerified({ verified, missing, failures }: LookedUpVerdict): void {
+  if (verified) return;
+  const reason = `${missing.length} of the answers that NVIDIA publishes about these GPUs are missing`;
+  throw new CollateralError('COLLATERAL_UNAVAILABLE', reason, { cause: failures[0] });
+}
+
 async function lookUp(question: GpuQuestion, answers: GpuAnswers): Promise<Uint8Array | CollateralError> {
   try {
     return await answers.lookUp(question);

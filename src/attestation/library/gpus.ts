@@ -58,8 +58,8 @@ export function verifyGpus(
 }
 
 /**
- * The same, but looks up what is missing. What cannot be had remains missing in the verdict.
- * @throws as `verifyGpus`
+ * The same, but looks up what is missing, and returns only if every device is verified.
+ * @throws as `verifyGpus`; CollateralError COLLATERAL_UNAVAILABLE if something that NVIDIA publishes cannot be had
  */
 export async function judgeGpus(
   evidence: readonly DeviceEvidence[],
@@ -67,7 +67,12 @@ export async function judgeGpus(
 ): Promise<LookedUpVerdict> {
   check(evidence, options, 'answers');
   if (typeof options.answers?.lookUp !== 'function') throw usage('answers must be the member gpus of your sources');
-  return unchecked.judgeGpus(evidence, withInherited(options, [...DEMANDING, 'now', 'roots', 'answers']));
+  const verdict = await unchecked.judgeGpus(
+    evidence,
+    withInherited(options, [...DEMANDING, 'now', 'roots', 'answers']),
+  );
+  unchecked.assertVerified(verdict);
+  return verdict;
 }
 
 function check(evidence: unknown, options: GpuOptions, source: string): void {

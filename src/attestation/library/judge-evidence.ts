@@ -21,7 +21,13 @@ export async function judgeEvidence(evidence: Input, options: JudgeOptions): Pro
  * @throws VerifyInputError as `judgeEvidence`
  */
 export async function verifyEvidence(evidence: Input, options: JudgeOptions): Promise<EvidenceVerdict> {
-  const verdict = await judgeEvidence(evidence, options);
-  if (verdict.refusal !== null) throw verdict.refusal;
-  return verdict;
+  return ifAccepted(await judgeEvidence(evidence, options));
+}
+
+/** @throws the verdict's refusal, whose message then ends with the next steps */
+export function ifAccepted(verdict: EvidenceVerdict): EvidenceVerdict {
+  const { refusal, nextSteps } = verdict;
+  if (refusal === null) return verdict;
+  refusal.message = [refusal.message, nextSteps.join(' ')].filter(Boolean).join('. ');
+  throw refusal;
 }

@@ -5,7 +5,7 @@ import { readTcbPolicy } from '../appraisal/tcb-policy.js';
 import { parseExpectFile } from '../verdict/expect-file.js';
 import { EXPECTED_KEYS } from '../verdict/expected-values.js';
 import type { Expected, ExpectedGpus, JudgeOptions, TcbPolicy } from '../verdict/options.js';
-import { assertRecord, bytesOf, checkKeys, isRecord, kindOf, usage, warn } from './arguments.js';
+import { assertRecord, bytesOf, checkKeys, isRecord, kindOf, usage } from './arguments.js';
 
 export const OPTIONS = {
   demanding: ['expected', 'strict', 'gpus', 'tcb', 'sevSnpTcbRequirements'],
@@ -39,8 +39,7 @@ export function checkedOptions(given: JudgeOptions): JudgeOptions & { readonly i
   checkKeys(given as unknown, 'the options', OPTIONS);
   const { at, sources, roots, amdCertificates, images, tcb, expected, gpus, serverCertificate } = given;
   const { strict, accept, sevSnpTcbRequirements } = given;
-  if ('expected' in given && expected === undefined)
-    warn('the options: expected is undefined, so any application passes');
+  if (strict !== undefined && typeof strict !== 'boolean') throw usage('strict is neither true nor false');
   if (sources !== undefined && !(isRecord(sources) && (sources.collateral ?? sources.certificates ?? sources.gpus)))
     throw usage(`sources must come from recordedSources or publicServices, but is ${kindOf(sources)}`);
   if ((images ?? null) !== null && typeof images?.known?.launchMeasurements !== 'function')
@@ -51,7 +50,6 @@ export function checkedOptions(given: JudgeOptions): JudgeOptions & { readonly i
     isOtherTime: Math.abs(Number(at) - Date.now()) > PRESENT_MS,
     sources,
     images: images ?? undefined,
-    strict,
     accept,
     sevSnpTcbRequirements,
     roots: ifGiven(roots, (list) => files(list, 'roots')),
@@ -71,7 +69,9 @@ export function checkedExpected(expected: Expected): Expected {
 
 function checkedTcb(tcb: TcbPolicy): TcbPolicy {
   checkKeys(tcb as unknown, 'tcb', TCB);
-  return readOrThrow(() => readTcbPolicy(withInherited(tcb, TCB.demanding)), usage);
+  const policy = readOrThrow(() => readTcbPolicy(withInherited(tcb, TCB.demanding)), usage);
+  if (policy.acceptedAdvisoryIds !== 'any' && !policy.tcbGraceSeconds) return policy;
+  throw usage('tcb: a verdict takes neither "any" nor a grace period: name each status and advisory in accept');
 }
 
 function checkedGpus(gpus: ExpectedGpus): ExpectedGpus {

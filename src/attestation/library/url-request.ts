@@ -6,11 +6,9 @@ import { readExpected } from '../verdict/expected-values.js';
 import { type Get, getWith, judgeUrl } from '../verdict/judge-url.js';
 import type { Expected, Input, UrlOptions } from '../verdict/options.js';
 import type { EvidenceVerdict } from '../verdict/verdict.js';
-import { assertRecord, kindOf, usage, warn } from './arguments.js';
+import { assertRecord, kindOf, usage } from './arguments.js';
+import { ifAccepted } from './judge-evidence.js';
 import { checkedExpected, checkedOptions, OPTIONS } from './judge-options.js';
-
-const NOT_STRICT =
-  'verifyUrl without strict also returns for old or forwarded evidence, and for code that you did not name: pass { strict: true }, or { strict: false } to judge the rows yourself';
 
 /** `verifyUrl` for any runtime. @param get for the application, unless the caller gives a `fetch`; null for `fetch` */
 export async function verifyUrlWith(
@@ -31,7 +29,6 @@ export async function verifyUrlWith(
   const { fetch = globalThis.fetch, at, ...others } = withInherited(given, ['fetch', 'at', ...OPTIONS.demanding]);
   if (typeof fetch !== 'function') throw usage(`fetch must be a function, but is ${kindOf(fetch)}`);
   const options = checkedOptions({ ...others, at: at ?? new Date(), expected });
-  if (options.strict === undefined && expected.strict !== true) warn(NOT_STRICT);
   const ask = get === null || given.fetch !== undefined ? getWith(fetch) : get;
   const { verdict } = await judgeUrl(
     String(url),
@@ -39,6 +36,5 @@ export async function verifyUrlWith(
     { sources: publicServices(fetch), ...options },
     at === undefined,
   );
-  if (verdict.refusal !== null) throw verdict.refusal;
-  return verdict;
+  return ifAccepted(verdict);
 }

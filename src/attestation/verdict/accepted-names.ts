@@ -1,7 +1,7 @@
 import { VerifyInputError } from '../../lib/errors/verify-input-error.js';
 import { TCB_STATUSES } from '../dcap/tcb-status.js';
 
-/** The findings other than Intel's statuses and advisories that a strict verdict accepts by name. */
+/** The findings other than Intel's statuses and advisories that a verdict accepts by name. */
 export const WAIVERS = [
   'simulated',
   'unchecked-firmware',
@@ -13,6 +13,10 @@ export const WAIVERS = [
   'ingress',
   'development-image',
   'unencrypted-disk',
+  'unpinned-kms',
+  'recording',
+  'any-application',
+  'any-os-image',
 ] as const;
 export type Waiver = (typeof WAIVERS)[number];
 

@@ -69,6 +69,10 @@ export function isEnclave(checks: readonly Check[]): boolean {
   return String(checkOf(checks, 'hardware').value).endsWith('nitro-enclave');
 }
 
+export function isSevSnp(checks: readonly Check[]): boolean {
+  return String(checkOf(checks, 'hardware').value).endsWith('sev-snp');
+}
+
 export function notAttestedConnection(reason: string): Refusal {
   return new AppraisalError('CONNECTION_NOT_ATTESTED', reason);
 }

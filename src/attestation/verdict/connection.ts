@@ -4,7 +4,8 @@ import { DstackError, orNull } from '../../lib/errors/base.js';
 import { VerifyInputError } from '../../lib/errors/verify-input-error.js';
 import { parseCertificate } from '../../lib/x509/certificate.js';
 import { parsePemChain } from '../../lib/x509/pem.js';
-import { type Findings, firstRefusal, notAttestedConnection } from './check.js';
+import { ANY_TCB } from '../appraisal/policy.js';
+import { type Findings, firstRefusal, isSevSnp, notAttestedConnection } from './check.js';
 import type { Request } from './request.js';
 import { judgeServerKey, type KeySources, type Outcome } from './server-key.js';
 import type { TlsKey } from './verdict.js';
@@ -15,32 +16,49 @@ const MAX_CHAIN = 16;
 export interface Connection extends KeySources {
   /** The server's, DER or PEM. */
   readonly certificate?: Uint8Array | string | undefined;
-  /** Set if this verifier made the request, and so would have seen a certificate. It says why there is none. */
-  readonly withoutCertificate?: string;
+  /** The reason why there is no certificate. By default the evidence counts as saved. A local socket needs no check. */
+  readonly withoutCertificate?: WithoutCertificate | 'socket';
 }
+
+type WithoutCertificate = keyof typeof UNSEEN;
+
+const UNSEEN = {
+  saved: ['not-seen', 'saved evidence does not show who sent it: it may have been passed on'],
+  fetch: [
+    'not-seen',
+    "this client does not see the server's TLS key: evidence of another machine may have been passed on",
+  ],
+  'loopback HTTP': ['not-seen', 'plain HTTP on this computer has no TLS key'],
+  // Unlike the others, this is no limit of the verifier. It is known that nothing protects this connection.
+  HTTP: ['plain-http', 'plain HTTP: anybody on the way may have answered'],
+} as const;
 
 /**
  * Adds whether the TLS connection ends in the machine that was judged. If not, the server may have passed on the evidence
- * of another one. That alone is no reason to refuse, since a gateway may stand between.
+ * of another one.
  * @throws VerifyInputError INPUT_UNREADABLE; errors of the further requests
  */
 export async function withConnection(
   machine: Findings,
-  { certificate: given, withoutCertificate: whyNone, ...sources }: Connection,
+  { certificate: given, withoutCertificate = 'saved', ...sources }: Connection,
   request: Request,
 ): Promise<Findings> {
-  const isDemanded = request.expected.connection;
+  if (withoutCertificate === 'socket') return machine;
+  const { accepted, expected, policy } = request;
   const certificate = given === undefined ? null : derOf(given);
-  const isAsked = isDemanded || certificate !== null || whyNone !== undefined;
-  if (!isAsked || firstRefusal(machine.checks) !== null) return machine;
-  const [tier, value, detail]: Outcome =
+  const isRefused = firstRefusal(machine.checks) !== null;
+  if (isRefused && !hasOnlyRefusedFirmware(machine)) return machine;
+  // The verifier may accept that firmware next, and should learn now whether the connection would then pass.
+  const ofKey = isRefused ? { ...request, policy: { ...policy, ...ANY_TCB } } : request;
+  const needsKey = expected.connection || !accepted.includes('forwarded');
+  const [tier, value, detail] =
     certificate === null
-      ? ['none', 'not-seen', unseen(machine, whyNone)]
-      : await judgeServerKey(machine, certificate, request, sources);
+      ? unseen(machine, withoutCertificate)
+      : await judgeServerKey(machine, certificate, ofKey, { ...sources, needsKey });
   const isOfIngress = value === 'key-of-ingress';
-  const isTrusted = tier === 'affirming' || (isOfIngress && request.accepted?.includes('ingress') === true);
-  const reason = isOfIngress ? `${detail}, so only a strict verdict that accepts "ingress" relies on it` : detail;
-  const refusal = tier === 'contraindicated' || (isDemanded && !isTrusted) ? notAttestedConnection(reason) : null;
+  const isTrusted = tier === 'affirming' || (isOfIngress && accepted.includes('ingress'));
+  const isFailed = tier === 'contraindicated' || (expected.connection && !isTrusted && !isOfIngress);
+  const refusal = isFailed ? notAttestedConnection(detail) : null;
   return {
     ...machine,
     checks: [...machine.checks, { name: 'connection', tier: refusal ? 'contraindicated' : tier, value, refusal }],
@@ -49,8 +67,18 @@ export async function withConnection(
   };
 }
 
-function unseen({ siteKeys = [] }: Findings, why = 'no certificate of a server was seen'): string {
-  return siteKeys.length === 0 ? why : `${why}. The keys that the machine names were not compared`;
+function hasOnlyRefusedFirmware({ checks }: Findings): boolean {
+  const refused = checks.filter(({ refusal }) => refusal !== null);
+  return !isSevSnp(checks) && refused.every(({ name }) => name === 'tcb-status' || name === 'advisories');
+}
+
+function unseen({ siteKeys = [] }: Findings, why: WithoutCertificate): Outcome {
+  const [value, detail] = UNSEEN[why];
+  return [
+    'none',
+    value,
+    siteKeys.length === 0 ? detail : `${detail}. The keys that the machine names were not compared`,
+  ];
 }
 
 /** Of a chain, the first certificate is the server's. */

@@ -18,6 +18,7 @@ export interface ExpectFile {
   readonly gcpProjects?: readonly (string | number)[];
   readonly minimumTcbEvaluationNumber?: number;
   readonly gpus?: number;
+  /** Has no effect, since every verdict is strict. Verifiers before dstack-node 0.8 need it. */
   readonly strict?: boolean;
   /** TCB statuses and advisories. */
   readonly accept?: readonly string[];

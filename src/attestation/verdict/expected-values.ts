@@ -20,7 +20,6 @@ export type ExpectedBytes = Readonly<
   /** 0 for any. */
   readonly minimumTcbEvaluationNumber: number;
   readonly connection: boolean;
-  readonly strict: boolean;
   readonly accept: readonly string[];
 } & PlatformRules;
 
@@ -89,6 +88,8 @@ export function readExpected(expected: Expected, source = 'expected values'): Ex
   };
   const unknown = Object.keys(expected).find((name) => !EXPECTED_KEYS.includes(name));
   if (unknown !== undefined) throw usage(`${unknown} is none of ${EXPECTED_KEYS.join(', ')}`);
+  // Every verdict is strict, so only the form of this key matters.
+  flag('strict');
   // Beside GPUs that no machine vouches for, the challenge is theirs and the report data are the machine's.
   if (has('challenge') && has('reportData') && !has('gpus')) throw usage('give challenge or reportData, not both');
   return {
@@ -104,7 +105,6 @@ export function readExpected(expected: Expected, source = 'expected values'): Ex
     gpus: number('gpus', 1, MAX_GPUS),
     minimumTcbEvaluationNumber: number('minimumTcbEvaluationNumber', 0, MAX_EDITION) ?? 0,
     connection: flag('connection'),
-    strict: flag('strict'),
     accept: has('accept') ? readAccepted(expected.accept, `${source}: accept`) : [],
   };
 }

@@ -13,9 +13,9 @@ import { whyNoAnswer } from './challenge.js';
 import type { Findings } from './check.js';
 import type { Confirmed } from './examine.js';
 import { type ExpectedBytes, type OneOf, REPORT_DATA_BYTES } from './expected-values.js';
+import { kmsChecks } from './kms.js';
 import { platformChecks } from './platform.js';
 import type { Check, CheckName, Refusal } from './verdict.js';
-import { kmsRootIn } from '../event-log/kms-root.js';
 
 /** Checks that evidence attests the key it came with. */
 export function bindingCheck(binding: Binding | null, { reportData }: Confirmed): Check {
@@ -32,6 +32,7 @@ export interface ExpectedContext {
   readonly images: ImageRules;
   /** True when the report data bind evidence of GPUs. */
   readonly vouchesForGpus: boolean;
+  readonly composeFile: Uint8Array | null;
 }
 
 interface ImageCheck extends Check {
@@ -43,7 +44,7 @@ interface ImageCheck extends Check {
 export async function expectedChecks(
   expected: ExpectedBytes,
   confirmed: Confirmed,
-  { claims, images, vouchesForGpus }: ExpectedContext,
+  { claims, images, vouchesForGpus, composeFile }: ExpectedContext,
 ): Promise<Pick<Findings, 'checks' | 'imageBasis'>> {
   const { reportData, appInfo } = confirmed;
   const isMeasured = claims.some(({ name, tier }) => name === 'application-measured' && tier === 'affirming');
@@ -77,7 +78,7 @@ export async function expectedChecks(
   const checks = [
     ...before,
     image,
-    ...(expected.kmsRoot === null ? [] : [kmsCheck(expected.kmsRoot, application?.keyProviderInfo)]),
+    ...kmsChecks(expected, application, composeFile),
     ...(expected.mrAggregated === null ? [] : [measurementCheck(expected.mrAggregated, confirmed)]),
     ...(expected.device === null ? [] : [deviceCheck(expected.device, confirmed)]),
     ...ofPlatform,
@@ -105,14 +106,6 @@ function deviceCheck(expected: OneOf, { rawDeviceId }: Confirmed): Check {
   return check('device-id', expected, isAllZero(rawDeviceId) ? null : sha256(rawDeviceId), {
     missing: () => new AppraisalError('DEVICE_MISMATCH', 'the evidence does not name its device'),
     other: (found) => new AppraisalError('DEVICE_MISMATCH', `another device: its id is ${found}`),
-  });
-}
-
-/** @param measured the payload of the `key-provider` event */
-function kmsCheck(expected: OneOf, measured: Uint8Array | undefined): Check {
-  return check('kms-root', expected, measured === undefined ? null : kmsRootIn(measured), {
-    missing: () => new AppraisalError('KMS_ROOT_MISMATCH', 'the evidence names no KMS as the source of its keys'),
-    other: (found) => new AppraisalError('KMS_ROOT_MISMATCH', `another KMS: its root ends in ${found.slice(-16)}`),
   });
 }
 

@@ -8,7 +8,7 @@ import { type GpuAtBoot, readBootRecord } from '../gpu/boot-record.js';
 import type { DeviceClaims } from '../gpu/claims.js';
 import { parseGpuBundle } from '../gpu/evidence.js';
 import type { GpuAnswers } from '../gpu/options.js';
-import { judgeGpus } from '../gpu/verify.js';
+import { assertVerified, judgeGpus } from '../gpu/verify.js';
 import { foreignGpuRoots } from '../roots/given-roots.js';
 import { nvidiaRoots } from '../roots/nvidia-roots.js';
 import { checkOf, firstRefusal, isRefusal } from './check.js';
@@ -61,7 +61,7 @@ async function statementsOf(
   if (confirmed.launch?.kind === 'nitro-enclave') throw notAttested('an AWS Nitro Enclave has no GPUs');
   if (bundles.length === 0) throw notAttested('the machine gave no evidence of GPUs');
   const boot = readBoot(confirmed, bootRecord);
-  const { verified, devices, failures, missing } = await judgeGpus(bundles.flatMap(parseGpuBundle), {
+  const verdict = await judgeGpus(bundles.flatMap(parseGpuBundle), {
     ...tolerance,
     now,
     nonce: gpuNonce(challenge, sessionKeyHash),
@@ -70,13 +70,9 @@ async function statementsOf(
     expectedGpus: count ?? boot?.event.devices ?? null,
     answers: sources.gpus ?? NO_ANSWERS,
   });
+  const { devices } = verdict;
   if (boot !== null) checkAtBoot(devices, boot);
-  if (!verified)
-    throw new CollateralError(
-      'COLLATERAL_UNAVAILABLE',
-      `${missing.length} of the answers that NVIDIA publishes about these GPUs are missing`,
-      { cause: failures[0] },
-    );
+  assertVerified(verdict);
   const by = isExpectedCode(ofMachine) ? 'expected-code' : 'unknown-code';
   return devices.map((proven) => ({ proven, ...notProven(boot?.event ?? null, by) }));
 }

@@ -1,5 +1,5 @@
 // The words of a verdict for an image on a cloud with a virtual TPM. They are no warning, because honest machines on
-// those platforms can show nothing better, and strict verdicts accept them.
+// those platforms can show nothing better, and the verifier has named the platform.
 import type { ImageBasis } from '../appraisal/named-image.js';
 import type { ImageVoucher } from './verdict.js';
 

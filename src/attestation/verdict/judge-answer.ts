@@ -7,12 +7,13 @@ import { unwrap } from '../forms/unwrap.js';
 import { checkOf, type Findings, firstRefusal, isEnclave } from './check.js';
 import { isoTime } from './claims.js';
 import { type Connection, withConnection } from './connection.js';
+import { type Unmet, unmetDemands, withUnmet } from './demands.js';
 import type { Confirmed } from './examine.js';
 import { voucherOf } from './image-basis.js';
 import { judgeSubject } from './judge-subject.js';
+import { LIBRARY_INPUTS, nextSteps } from './next-steps.js';
 import { type AnswerOptions, readRequest, type Request } from './request.js';
 import { type Asked, rowsOf } from './rows.js';
-import { strictChecks } from './strict.js';
 import { jsonOf, subjectOf } from './subject.js';
 import { isUndecided, summaryOf } from './summary.js';
 import type { Check, EvidenceVerdict, MeasuredApplication, Refusal } from './verdict.js';
@@ -59,10 +60,15 @@ export async function judgeAnswer(
     // Programs find it as the last one.
     checkOf(connected.checks, 'gpus'),
   ];
-  const checks = request.accepted === null ? all : strictChecks(all, request.accepted, asked);
   const details = { ...connected.details, ...(withoutChallenge === undefined ? {} : { challenge: withoutChallenge }) };
+  const unmet = unmetDemands({ checks: all, details }, request.accepted, asked);
+  const verdict = verdictOf(
+    { ...connected, checks: withUnmet(all, unmet), details },
+    asked,
+    decisiveRefusal(all, unmet),
+  );
   return {
-    verdict: verdictOf({ ...connected, checks, details }, asked, decisiveRefusal(all, checks)),
+    verdict: { ...verdict, nextSteps: nextSteps(all, unmet, options.inputNames ?? LIBRARY_INPUTS) },
     confirmed: found.confirmed,
   };
 }
@@ -73,15 +79,16 @@ const timeCheck = ({ now }: Request): Check => ({ name: 'time', tier: 'warning',
  * A check that failed says more than a demand that was not met, and a refusal more than missing collateral. Another platform
  * comes first, since it is the cause of most other failures.
  */
-function decisiveRefusal(made: readonly Check[], demanded: readonly Check[]): Refusal | null {
-  const unmet = demanded.flatMap((check, at) => (check === made[at] ? [] : [check.refusal]));
-  const reasons = [checkOf(made, 'platform').refusal, firstRefusal(made), ...unmet].filter(
-    (refusal) => refusal !== null,
-  );
+function decisiveRefusal(made: readonly Check[], unmet: readonly Unmet[]): Refusal | null {
+  const reasons = [
+    checkOf(made, 'platform').refusal,
+    firstRefusal(made),
+    ...unmet.map(({ refusal }) => refusal),
+  ].filter((refusal) => refusal !== null);
   return reasons.find((refusal) => !isUndecided({ refusal })) ?? reasons[0] ?? null;
 }
 
-function verdictOf(findings: Findings, asked: Asked, refusal: Refusal | null): EvidenceVerdict {
+function verdictOf(findings: Findings, asked: Asked, refusal: Refusal | null): Omit<EvidenceVerdict, 'nextSteps'> {
   const { checks, confirmed, simulated, claims, imageBasis, tlsKey = null } = findings;
   const rows = rowsOf(findings, asked);
   const certificate = checks.find(({ name }) => name === 'certificate');

@@ -1,7 +1,7 @@
 // Each kind of subject has one function here, which names what proves that its evidence is fresh.
 import { hex } from '../../lib/encoding/hex.js';
 import type { UnboundGpus } from '../forms/gpu-answer.js';
-import { type Findings, firstRefusal } from './check.js';
+import { checkOf, type Findings, firstRefusal } from './check.js';
 import type { ExpectedBytes } from './expected-values.js';
 import { withGpuBinding } from './gpu-demands.js';
 import { judgeMachine } from './machine.js';
@@ -9,6 +9,7 @@ import type { Request } from './request.js';
 import type { Asked } from './rows.js';
 import { statedData, withSite } from './site.js';
 import type { GpusAlone, Machine, MachineWithGpus, SiteStatement, Subject } from './subject.js';
+import { isUndecided } from './summary.js';
 import { withUnboundGpus } from './unbound-gpus.js';
 import type { Check } from './verdict.js';
 
@@ -39,8 +40,9 @@ async function judgePlainMachine({ evidence, answers, unboundGpus }: Machine, re
   const mustAnswer = answers !== null && count === null;
   const demand = mustAnswer ? { reportData: answers } : { challenge: null };
   const machine = await judgeMachine(evidence, expecting(request, demand), null);
+  const hasAnswered = answers?.some((answer) => hex(answer) === checkOf(machine.checks, 'report-data').value) === true;
   return {
-    found: await withGpusBeside(answers === null ? machine : withAnswer(machine, answers), unboundGpus, request),
+    found: await withGpusBeside(hasAnswered ? withFreshness(machine) : machine, unboundGpus, request),
     asked: answers === null ? askedBy(reportData) : 'challenge',
   };
 }
@@ -52,9 +54,13 @@ async function judgeMachineWithGpus(subject: MachineWithGpus, request: Request):
   return { found, asked: hasOwnChallenge ? 'challenge' : 'nothing' };
 }
 
-/** GPUs alone sign the challenge as their nonce. No machine answers it, so nothing proves that one is there now. */
+/** GPUs alone are fresh if each has signed the challenge as its nonce. */
 async function judgeGpusAlone({ gpus }: GpusAlone, request: Request): Promise<Judged> {
-  return { found: await withUnboundGpus(null, gpus, request), asked: 'nothing' };
+  const found = await withUnboundGpus(null, gpus, request);
+  const { refusal } = checkOf(found.checks, 'gpus');
+  // The nonce is compared before anything is looked up.
+  const hasAnswered = request.expected.challenge !== null && (refusal === null || isUndecided({ refusal }));
+  return hasAnswered ? { found: withFreshness(found), asked: 'challenge' } : { found, asked: 'nothing' };
 }
 
 /** A site is fresh if its report data are those of a statement whose tree has the challenge in it. */
@@ -77,12 +83,7 @@ function askedBy(reportData: ExpectedBytes['reportData']): Asked {
   return reportData?.some((data) => data.every((byte) => byte === 0)) === true ? 'nothing' : 'report data';
 }
 
-/** Passes the check of the report data if they are one of these. */
-function withAnswer(machine: Findings, answers: readonly Uint8Array[]): Findings {
-  const isAnswer = (check: Check): boolean =>
-    check.name === 'report-data' && answers.some((answer) => hex(answer) === check.value);
-  return {
-    ...machine,
-    checks: machine.checks.map((check) => (isAnswer(check) ? { ...check, tier: 'affirming' } : check)),
-  };
+function withFreshness(found: Findings): Findings {
+  const passed = (check: Check): Check => (check.name === 'report-data' ? { ...check, tier: 'affirming' } : check);
+  return { ...found, checks: found.checks.map(passed) };
 }

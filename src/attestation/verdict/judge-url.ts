@@ -28,8 +28,8 @@ export interface UrlResponse {
   readonly certificate: Uint8Array | null;
 }
 
-/** Port: one request, within `ANSWER_MS` and `MAX_INPUT_BYTES`, that follows no redirect and resumes no TLS session. */
-export type Get = (url: URL) => Promise<UrlResponse>;
+/** Port: one request, within `ANSWER_MS` and `maxBytes`, that follows no redirect and resumes no TLS session. */
+export type Get = (url: URL, maxBytes: number) => Promise<UrlResponse>;
 
 /**
  * Requests `GET /attestation` with a challenge of its own, and judges the response. A server without that page, such as a
@@ -49,12 +49,12 @@ export async function judgeUrl(
   const hasGpus = expected.gpus !== null;
   const ask = async (challenge: Uint8Array, withGpus = false): Promise<Exchange> => {
     const url = attestationUrl(address, challenge, withGpus);
-    return { ...(await getWhenFree(url, get)), url, challenge };
+    return { ...(await getWhenFree(url, MAX_INPUT_BYTES, get)), url, challenge };
   };
   const current = (): AnswerOptions => (isAtPresent ? { ...options, at: new Date() } : options);
   const judge = (exchange: Exchange, more: Origin = {}): Promise<DetailedVerdict> => {
     const askForIngress = (): Promise<Ingress | null> =>
-      findIngress(ingressFolderOf(exchange.url), (url) => getWhenFree(url, get));
+      findIngress(ingressFolderOf(exchange.url), (url, maxBytes) => getWhenFree(url, maxBytes, get));
     return judgeExchange(exchange, current(), { ...more, askForIngress }).catch(async (error: unknown) => {
       const ingress = mayBeIngress(exchange, error) ? await askForIngress() : null;
       if (ingress === null) throw error;
@@ -113,12 +113,12 @@ function mayBeIngress({ url, status, body, certificate }: Exchange, error: unkno
 }
 
 function judgeIngress(ingress: Ingress, page: URL, options: AnswerOptions): Promise<DetailedVerdict> {
-  const { folder, quote } = ingress;
+  const { folder, evidence, evidenceName } = ingress;
   const withoutChallenge = `this is the evidence at ${folder}, made earlier: the machine may run other code by now`;
   const origin = { ...originOf(page), ingress, withoutChallenge };
-  return judgeAnswer(quote.body, withCertificate(options, quote), origin).catch((cause: unknown) => {
+  return judgeAnswer(evidence.body, withCertificate(options, evidence), origin).catch((cause: unknown) => {
     if (!(cause instanceof VerifyInputError) || cause.code !== 'INPUT_UNREADABLE') throw cause;
-    throw new VerifyInputError(cause.code, `cannot use ${folder}quote.json`, { cause });
+    throw new VerifyInputError(cause.code, `cannot use ${folder}${evidenceName}`, { cause });
   });
 }
 
@@ -126,9 +126,13 @@ function withCertificate(options: AnswerOptions, { certificate }: UrlResponse): 
   return certificate === null ? options : { ...options, serverCertificate: certificate };
 }
 
-function originOf({ protocol }: URL): Origin {
-  return { takesUnboundGpus: false, withoutCertificate: protocol === 'http:' ? PLAIN_HTTP : NOT_SHOWN };
+export function originOf({ protocol, hostname }: URL): Origin {
+  const overHttp = LOOPBACK.test(hostname) ? 'loopback HTTP' : 'HTTP';
+  return { takesUnboundGpus: false, withoutCertificate: protocol === 'http:' ? overHttp : 'fetch' };
 }
+
+/** `URL` has brought every other spelling of these addresses into this form. */
+const LOOPBACK = /^(localhost|127(\.\d+){3}|\[::1\])$/;
 
 async function judgeExchange(response: Exchange, options: AnswerOptions, more: Origin): Promise<DetailedVerdict> {
   const { status, body, certificate, url, challenge } = response;
@@ -163,8 +167,6 @@ async function judgeExchange(response: Exchange, options: AnswerOptions, more: O
 const WRONG_PAGE = [400, 401, 403, 405];
 const ASK_AGENT =
   'If the application does not serve /attestation, give the address of its guest agent, usually on port 8090';
-const PLAIN_HTTP = 'plain HTTP: anybody on the way may have answered';
-const NOT_SHOWN = "this client does not see the server's TLS key: evidence of another machine may have been passed on";
 
 /** The address of an application stands for its page. @throws VerifyInputError USAGE */
 export function attestationUrl(address: string, challenge: Uint8Array, withGpus: boolean): URL {
@@ -182,10 +184,10 @@ export function isUrl(text: string): boolean {
 }
 
 /** Waits out a rate limit for up to ANSWER_MS. A 503 that names no pause is an outage. */
-async function getWhenFree(url: URL, get: Get): Promise<UrlResponse> {
+async function getWhenFree(url: URL, maxBytes: number, get: Get): Promise<UrlResponse> {
   const until = performance.now() + ANSWER_MS;
   for (let least = 125; ; least *= 2) {
-    const response = await get(url);
+    const response = await get(url, maxBytes);
     const { status, retryAfterMs: told } = response;
     // The random part keeps clients that were refused together from returning together.
     const pause = Math.max(told ?? 0, least) + Math.random() * 250;
@@ -202,13 +204,13 @@ export function refusalOf({ status, body }: UrlResponse): string {
 
 /** `fetch` checks the server's certificate against the system's CAs, and does not show it. */
 export function getWith(fetch: Fetch): Get {
-  return async (url) => {
+  return async (url, maxBytes) => {
     try {
       const signal = AbortSignal.timeout(ANSWER_MS);
       const { status, headers, body } = await fetch(url.href, { redirect: 'error', credentials: 'omit', signal });
       const pause = retryAfterMs(Object.fromEntries(headers));
       const head = { status, certificate: null, ...(pause === null ? {} : { retryAfterMs: pause }) };
-      return { ...head, body: await boundedBody(body, MAX_INPUT_BYTES, url.host) };
+      return { ...head, body: await boundedBody(body, maxBytes, url.host) };
     } catch (cause) {
       const reason = messageChain(cause);
       const message = isDistrusted(cause)

@@ -58,7 +58,7 @@ async function findingsOn(
   request: Request,
   expectedGpus: ExpectedGpus | null,
 ): Promise<Findings> {
-  const { policy, sevSnp, expected, images, now } = request;
+  const { policy, sevSnp, expected, images, now, composeFile } = request;
   const hasMinimum = confirmed.launch?.kind === 'sev-snp' && sevSnp.requirements !== null;
   const appraisal = confirmed.appraise(hasMinimum ? { ...policy, acceptedTcbStatuses: ['UpToDate'] } : policy);
   const bound = bindingCheck(binding, confirmed);
@@ -66,6 +66,7 @@ async function findingsOn(
   const asExpected = await expectedChecks(expected, confirmed, {
     claims: appraisal.claims,
     images,
+    composeFile,
     vouchesForGpus: expectedGpus !== null,
   });
   const ofMachine: readonly Check[] = [

@@ -5,7 +5,7 @@ import type { Fetch } from '../public-services.js';
 import type { SnpTcbRequirement } from '../sev-snp/tcb-requirements.js';
 import type { Sources } from '../sources.js';
 
-/** Accepted states of firmware and microcode; what is left out is strict: up to date, no open advisory. */
+/** Accepted states of firmware and microcode; by default up to date, with no open advisory. A verdict takes neither a grace period nor `any`. */
 export type TcbPolicy = Partial<
   Pick<
     AppraisalPolicy,
@@ -37,20 +37,17 @@ export interface JudgeOptions {
   readonly tcb?: TcbPolicy;
   /**
    * Minimum firmware of SEV-SNP machines. One below it, or with a CPU that is not listed, is refused whatever `tcb`
-   * accepts. Without a list the firmware is not checked.
+   * accepts. Without a list, such a machine passes only if `unchecked-firmware` is accepted.
    */
   readonly sevSnpTcbRequirements?: readonly SnpTcbRequirement[] | undefined;
   /** Launch measurements of OS images, to compare `expected.osImageHash` with; by default none are known. */
   readonly images?: ImageRules;
   readonly expected?: Expected;
-  /**
-   * Demands current firmware, a challenge, and both application and OS image. Refuses every warning that is not accepted by
-   * name. `expected.strict` does the same.
-   */
+  /** Has no effect: every verdict is strict. */
   readonly strict?: boolean;
-  /** With `strict`: TCB statuses, advisories and other findings to accept (docs/guides/verifying-an-application.md). */
+  /** TCB statuses, advisories and other findings to accept (docs/guides/verifying-an-application.md). */
   readonly accept?: readonly string[];
-  /** The certificate, DER or PEM, of the TLS connection over which the evidence came. Adds the check `connection`. */
+  /** The certificate, DER or PEM, of the TLS connection over which the evidence came. The machine must attest its key. */
   readonly serverCertificate?: Uint8Array | string;
   /** Demands GPUs. Then `expected` has no report data: the machine must vouch in them for the evidence of its GPUs. */
   readonly gpus?: ExpectedGpus;
@@ -75,7 +72,7 @@ export interface ExpectedGpus extends Pick<
 
 /**
  * Expected values, as bytes or hex. Each value given must be found under a hardware
- * signature. Without any, a verdict says that a TEE runs somebody's application.
+ * signature. A verdict needs a challenge, the compose hash, the OS image and, for a machine with a KMS, its root.
  */
 export interface Expected {
   /** The 1 to 64 random bytes that were sent to `/attestation?challenge=`. Shows that the evidence is fresh. */
@@ -100,16 +97,16 @@ export interface Expected {
   readonly mrAggregated?: readonly (Uint8Array | string)[];
   /**
    * The machine is on one of these: `tdx`, `gcp-tdx`, `sev-snp`, `nitro` or `nitro-tpm`. Adds the check `platform`. Without
-   * it, the machine chooses the platform, and with it how its image is checked.
+   * it, only `tdx` and enclaves pass.
    */
   readonly platforms?: readonly string[];
-  /** A machine on GCP is in a project with one of these numbers. Without `platforms`, this demands GCP. Adds the check `gcp-project`. */
+  /** A machine on GCP is in a project with one of these numbers. A machine there needs it. Without `platforms`, this demands GCP. */
   readonly gcpProjects?: readonly (string | number)[];
   /** The oldest accepted edition of Intel's ratings. If `JudgeOptions.tcb` has one too, the higher one counts. */
   readonly minimumTcbEvaluationNumber?: number;
   /** Number of GPUs. Their evidence is taken from the answer, unless `JudgeOptions.gpus` has it. */
   readonly gpus?: number;
-  /** Demands that the machine attests the key of `JudgeOptions.serverCertificate`, in its statement or in that certificate. */
+  /** Refuses also where the connection cannot be checked, as without `JudgeOptions.serverCertificate` or in a browser. */
   readonly connection?: boolean;
   /** As in `JudgeOptions`. */
   readonly strict?: boolean;

@@ -13,12 +13,17 @@ const PLATFORM_OF: Readonly<Record<LaunchEvidence['kind'], Platform>> = {
   'aws-nitro-tpm': 'nitro-tpm',
 };
 
-/** The checks `platform` and `gcp-project`, each only where it was asked for and applies. */
+/** These pass where no platform is named. On any other, the machine would choose a weaker check of its image. */
+const WITHOUT_NAME: readonly (Platform | 'sgx')[] = ['tdx', 'nitro', 'sgx'];
+
+/** The checks `platform` and `gcp-project`, where they apply. One that lacks its expectation has the tier `none`. */
 export function platformChecks(expected: PlatformRules, { launch, verified }: Confirmed): readonly Check[] {
   const platforms = allowedPlatforms(expected);
-  if (platforms === null) return [];
-  const ofPlatform = platformCheck(platforms, launch === null ? 'sgx' : PLATFORM_OF[launch.kind]);
-  if (expected.gcpProjects === null || verified?.platform.kind !== 'gcp-tdx') return [ofPlatform];
+  const value = launch === null ? 'sgx' : PLATFORM_OF[launch.kind];
+  if (platforms === null)
+    return WITHOUT_NAME.includes(value) ? [] : [{ name: 'platform', tier: 'none', value, refusal: null }];
+  const ofPlatform = platformCheck(platforms, value);
+  if (verified?.platform.kind !== 'gcp-tdx' || ofPlatform.refusal !== null) return [ofPlatform];
   return [ofPlatform, projectCheck(expected.gcpProjects, verified.platform.tpm.gcpProject)];
 }
 
@@ -33,8 +38,9 @@ function platformCheck(expected: readonly string[], value: Platform | 'sgx'): Ch
   return { name, tier: 'contraindicated', value, refusal: new AppraisalError('PLATFORM_MISMATCH', reason) };
 }
 
-function projectCheck(expected: readonly string[], value: string | null): Check {
+function projectCheck(expected: readonly string[] | null, value: string | null): Check {
   const name = 'gcp-project';
+  if (expected === null) return { name, tier: 'none', value, refusal: null };
   if (value !== null && expected.includes(value)) return { name, tier: 'affirming', value, refusal: null };
   const reason =
     value === null

@@ -13,6 +13,7 @@ import type { TrustRoots } from '../trust-roots.js';
 import { isAdvisory, isStatus, readAccepted } from './accepted-names.js';
 import type { Findings } from './check.js';
 import { type ExpectedBytes, readExpected } from './expected-values.js';
+import type { InputNames } from './next-steps.js';
 import type { ExpectedGpus, JudgeOptions, TcbPolicy } from './options.js';
 
 /** The roots, caches and threads that a service keeps between verdicts. */
@@ -28,6 +29,10 @@ export interface Engine {
 export interface AnswerOptions extends JudgeOptions {
   /** Deviations of GPUs that are accepted, in the words of `--gpu-tolerate`. */
   readonly gpuTolerate?: readonly string[];
+  /** The content of the expected `app-compose.json`. If it pins a KMS, no root needs to be expected. */
+  readonly composeFile?: Uint8Array | undefined;
+  /** The words for a verdict's next steps; by default those of the library. */
+  readonly inputNames?: InputNames;
   /** With one, `roots` count only for GPUs. */
   readonly engine?: Engine;
   /** True when `at` is not the present, which the verdict then says. */
@@ -49,8 +54,9 @@ export interface Request {
   readonly policy: AppraisalPolicy;
   readonly expected: ExpectedBytes;
   readonly images: ImageRules;
-  /** The names that a strict verdict accepts; null if it is not strict. */
-  readonly accepted: readonly string[] | null;
+  readonly composeFile: Uint8Array | null;
+  /** The findings that the verifier or the expect file accepts by name. */
+  readonly accepted: readonly string[];
   readonly gpuTolerance: GpuTolerance;
   /** Accepts GPUs that the machine does not vouch for. */
   readonly allowUnboundGpus: boolean;
@@ -58,11 +64,19 @@ export interface Request {
 
 /** @throws VerifyInputError */
 export function readRequest(options: AnswerOptions): Request {
-  const { at, sources = NO_SOURCES, roots = [], amdCertificates = [], tcb = {}, gpuTolerate = [] } = options;
+  const {
+    at,
+    sources = NO_SOURCES,
+    roots = [],
+    amdCertificates = [],
+    tcb = {},
+    accept = [],
+    gpuTolerate = [],
+  } = options;
   const now = Object.prototype.toString.call(at) === '[object Date]' ? at.getTime() / 1000 : Number.NaN;
   if (Number.isNaN(now)) throw new VerifyInputError('USAGE', 'the time to judge at is not a valid Date');
   const expected = readExpected(options.expected ?? {});
-  const accepted = acceptedNames(options, expected);
+  const accepted = [...readAccepted(accept, 'accept'), ...expected.accept];
   if (gpuTolerate.length > 0 && expected.gpus === null)
     throw new VerifyInputError('USAGE', 'deviations of GPUs are tolerated, but no number of GPUs is expected');
   return {
@@ -73,31 +87,22 @@ export function readRequest(options: AnswerOptions): Request {
     sevSnp: { files: readAmdFiles(amdCertificates, roots), requirements: snpRequirements(options) },
     policy: {
       ...STRICT_POLICY,
-      ...tcb,
-      ...(accepted === null ? {} : strictTcb(tcb, accepted)),
+      ...namedTcb(tcb, accepted),
       minimumTcbEvaluationNumber: Math.max(tcb.minimumTcbEvaluationNumber ?? 0, expected.minimumTcbEvaluationNumber),
       measurements: ANY_MEASUREMENT,
       insecureAllowDebug: false,
     },
     expected,
     images: options.images ?? NO_KNOWN_IMAGES,
+    composeFile: options.composeFile ?? null,
     accepted,
     gpuTolerance: gpuTolerance(gpuTolerate),
     allowUnboundGpus: gpuTolerate.includes('unbound'),
   };
 }
 
-/** Either the verifier or the expect file makes a verdict strict, and neither can undo that. */
-function acceptedNames({ strict = false, accept = [] }: JudgeOptions, expected: ExpectedBytes): Request['accepted'] {
-  if (typeof strict !== 'boolean') throw new VerifyInputError('USAGE', 'strict is neither true nor false');
-  const names = [...readAccepted(accept, 'accept'), ...expected.accept];
-  if (strict || expected.strict) return names;
-  if (names.length === 0) return null;
-  throw new VerifyInputError('USAGE', 'accept needs strict: only a strict verdict refuses what it does not name');
-}
-
 /** Only names count: neither a grace period nor the blanket `ANY_TCB` does. */
-function strictTcb(tcb: TcbPolicy, accepted: readonly string[]): TcbPolicy {
+function namedTcb(tcb: TcbPolicy, accepted: readonly string[]): TcbPolicy {
   const { acceptedTcbStatuses: statuses = [], acceptedAdvisoryIds: advisories = [] } = tcb;
   const names = advisories === 'any' ? { statuses: [], advisories: [] } : { statuses, advisories };
   return {

@@ -3,6 +3,7 @@ import { behindText } from '../dcap/components-behind.js';
 import { checkOf, type Findings, firstRefusal, isEnclave } from './check.js';
 import { isTolerated } from './gpus.js';
 import { caveatOfBasis } from './image-basis.js';
+import { isUndecided } from './summary.js';
 import type { Check, CheckName, Row, RowName } from './verdict.js';
 
 const passed = (name: RowName, detail: string): Row => ({ name, result: 'passed', detail });
@@ -38,7 +39,7 @@ export function rowsOf(findings: Findings, asked: Asked): readonly Row[] {
     checks.filter((check) => check.name === name).map(row);
   const hardware = at('hardware');
   const ofTime = ifMade('time', (check) => plain('time', check, `judged at ${String(check.value)}: ${NOT_NOW}`));
-  if (hardware.refusal !== null) return [...notGenuine(messageChain(hardware.refusal)), ...ofTime];
+  if (hardware.refusal !== null) return [...notGenuine(hardware), ...ofTime];
   const ofConnection = ifMade('connection', (check) => plain('connection', check, details.connection ?? ''));
   const ofOthers = ifMade('other-evidence', ({ value }) =>
     notChecked('other evidence', `at ${[value].flat().join(', ')}`),
@@ -89,7 +90,7 @@ function evidence(hardware: Check, root: Check): Row {
   return plain('evidence', root, `simulates ${hardwareOf(hardware)}: ${FOREIGN_ROOT}`);
 }
 
-/** Evidence of GPUs alone has these rows only if it is simulated, or a strict verdict demands a machine. */
+/** Evidence of GPUs alone has these rows only if it is simulated, or if the verifier has not accepted that they show no machine. */
 function withoutMachine(at: (name: CheckName) => Check): readonly Row[] {
   return [
     at('vendor-root').tier === 'none' ? null : plain('evidence', at('vendor-root'), FOREIGN_ROOT),
@@ -109,20 +110,18 @@ function debugMode({ tier }: Check): Row {
     : passed('debug mode', 'off');
 }
 
-function notGenuine(detail: string): readonly Row[] {
+function notGenuine(hardware: Check): readonly Row[] {
   const why = 'only genuine evidence says anything about it';
-  return [
-    { name: 'evidence', result: 'failed', detail },
-    notChecked('application', why),
-    notChecked('operating system', why),
-  ];
+  return [plain('evidence', hardware, ''), notChecked('application', why), notChecked('operating system', why)];
 }
 
 function failed(name: RowName, ...checks: readonly Check[]): Row | null {
   const reasons = checks.flatMap(({ refusal }) => (refusal === null ? [] : [messageChain(refusal)]));
   // The refusals for a status and for its advisories both end with the components that are behind.
   const detail = [...new Set(reasons.flatMap((reason) => reason.split('; ')))].join('; ');
-  return reasons.length === 0 ? null : { name, result: 'failed', detail };
+  // A service that gives no answer says nothing against the evidence.
+  const isOpen = checks.every((check) => check.refusal === null || isUndecided(check));
+  return reasons.length === 0 ? null : { name, result: isOpen ? 'not checked' : 'failed', detail };
 }
 
 function firmware({ tier, value: status }: Check, { value: advisories }: Check, behind: readonly string[]): Row {
@@ -192,14 +191,16 @@ function operatingSystem({ tier, value }: Check, type: Check, { imageBasis }: Fi
 function platform(check: Check, project: Check): Row {
   const refused = failed('platform', check, project);
   if (refused !== null) return refused;
-  if (check.value !== 'gcp-tdx') return passed('platform', String(check.value));
-  const where = project.tier === 'affirming' ? `project ${String(project.value)}` : "anybody's project";
-  return passed('platform', `gcp-tdx, in ${where}`);
+  return passed(
+    'platform',
+    check.value === 'gcp-tdx' ? `gcp-tdx, in project ${String(project.value)}` : String(check.value),
+  );
 }
 
 /** The last digits: all P-256 public keys begin alike. */
 function kms(check: Check): Row {
   if (check.tier === 'none') return notChecked('KMS', 'an enclave does not measure it: only its image can pin a root');
+  if (check.tier === 'warning') return plain('KMS', check, "not expected or pinned: the keys may be from the host's");
   return failed('KMS', check) ?? passed('KMS', `root ending in ${String(check.value).slice(-16)}`);
 }
 

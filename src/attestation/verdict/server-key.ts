@@ -28,12 +28,13 @@ type Found =
   | 'key-not-listed'
   | 'key-of-ingress'
   | 'machine-unknown'
+  | 'plain-http'
   | 'not-seen';
 export type Outcome = readonly [tier: Check['tier'], found: Found, detail: string];
 
 /** Where more may be found than in the answer and the certificate. */
 export interface KeySources {
-  /** Set if the answer is its quote. */
+  /** Set if the answer is its evidence. */
   readonly ingress?: Ingress;
   /** Asks the server again, since an answer with GPUs has no statement. Gives null if the server knows none. */
   readonly askForStatement?: () => Promise<SecondAnswer | null>;
@@ -70,12 +71,12 @@ const NOT_OF_INGRESS: Outcome = [
   "no certificate of the published evidence has this server's TLS key: it may be a proxy, or in the midst of a renewal",
 ];
 
-/** Makes further requests only if the connection is demanded. @param certificate the server's, DER */
+/** Makes further requests only if `needsKey` is set. @param certificate the server's, DER */
 export async function judgeServerKey(
   machine: Findings,
   certificate: Uint8Array,
   request: Request,
-  { ingress, askForStatement, askForIngress }: KeySources,
+  { ingress, askForStatement, askForIngress, needsKey }: KeySources & { readonly needsKey: boolean },
 ): Promise<Outcome> {
   if (ingress !== undefined) return byIngress(ingress, certificate);
   const { siteKeys = [] } = machine;
@@ -84,7 +85,7 @@ export async function judgeServerKey(
   const evidence = orNull(VerifyInputError, () => evidenceInDer(certificate));
   const carried = evidence === null ? NOT_ATTESTED : compare(machine, await judgeAlone(evidence, request));
   if (carried[0] === 'none' && siteKeys.length > 0) return NOT_LISTED;
-  if (carried[0] === 'affirming' || !request.expected.connection) return carried;
+  if (carried[0] === 'affirming' || !needsKey) return carried;
   const second = (await askForStatement?.()) ?? null;
   const stated = second && (await bySecondAnswer(machine, certificate, second, request));
   if (stated !== null || carried !== NOT_ATTESTED) return stated ?? carried;
@@ -108,15 +109,16 @@ async function bySecondAnswer(
   return [certificate, second.certificate].every((one) => isListed(one, server.siteKeys ?? [])) ? outcome : NOT_LISTED;
 }
 
-/** The published quote must be of the machine that has answered the challenge. */
+/** The published evidence must be of the machine that has answered the challenge. */
 async function byIngressOf(
   machine: Findings,
   certificate: Uint8Array,
   ingress: Ingress,
   request: Request,
 ): Promise<Outcome> {
-  const evidence = orNull(VerifyInputError, () => readEvidence(ingress.quote.body));
-  if (evidence === null) return ['warning', 'key-refused', `${ingress.folder}quote.json has no evidence in it`];
+  const evidence = orNull(VerifyInputError, () => readEvidence(ingress.evidence.body));
+  if (evidence === null)
+    return ['warning', 'key-refused', `${ingress.folder}${ingress.evidenceName} has no evidence in it`];
   const server = await judgeAlone({ ...evidence, binding: ingress.binding }, request);
   const outcome = compare(evidence.kind === 'quote' ? await withoutVtpm(machine, request) : machine, server);
   return outcome[0] === 'affirming' ? byIngress(ingress, certificate) : outcome;

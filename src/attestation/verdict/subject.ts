@@ -90,7 +90,16 @@ function unboundIn(json: unknown, areTaken: boolean): UnboundGpus | null {
 
 function assertOnlyGpusExpected({ expected }: Request): void {
   const { reportData, appId, composeHash, osImageHash, kmsRoot, device, mrAggregated, challenge, gpus } = expected;
-  const ofMachine = [reportData, appId, composeHash, osImageHash, kmsRoot, device, mrAggregated, allowedPlatforms(expected)];
+  const ofMachine = [
+    reportData,
+    appId,
+    composeHash,
+    osImageHash,
+    kmsRoot,
+    device,
+    mrAggregated,
+    allowedPlatforms(expected),
+  ];
   if (ofMachine.every((value) => value === null) && (challenge === null || gpus !== null)) return;
   throw new VerifyInputError(
     'USAGE',

@@ -72,6 +72,8 @@ function warningOf(name: RowName, checks: readonly Check[]): string {
       ].filter(Boolean);
       return `operating system ${doubts.join(' and ')}`;
     }
+    case 'KMS':
+      return 'KMS not pinned';
     case 'disk':
       return 'disk not encrypted';
     case 'GPUs':

@@ -57,7 +57,7 @@ export async function withUnboundGpus(
 function whyNotTolerated({ allowUnboundGpus, accepted, expected }: Request, found: string): Refusal | null {
   if (!allowUnboundGpus) return new GpusNotBound('GPU_NOT_ATTESTED', found);
   // The machine's report data say nothing about the age of these reports.
-  if (accepted === null || expected.challenge !== null) return null;
+  if (accepted.includes('recording') || expected.challenge !== null) return null;
   return new AppraisalError(
     'EXPECTATION_MISSING',
     'the GPUs answer no challenge of yours, so their reports may be old',

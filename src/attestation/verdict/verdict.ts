@@ -21,6 +21,8 @@ export interface EvidenceVerdict {
   readonly refusal: Refusal | null;
   /** The verdict in one line. It begins with GENUINE, SIMULATED, REFUSED or UNDECIDED, and names all that has not passed. */
   readonly summary: string;
+  /** For a refusal that further options would resolve, one sentence for each of them; else empty. */
+  readonly nextSteps: readonly string[];
   /** The checks in few rows, for people. */
   readonly rows: readonly Row[];
   /** True for evidence under a root that is not the vendor's, which need not come from hardware. */

@@ -59,10 +59,11 @@ export async function bringUpFleet(
   if (isFirstStart) await fleet.setUp();
   fleet.copyRoots();
   copyFileSync(systemRoot(workspace).certificate, kmsCaOf(workspace));
-  const app = writeApplication(workspace, builtInPin(workspace));
+  const pin = builtInPin(workspace);
+  const app = writeApplication(workspace, pin);
   const register = (): Promise<void> => allow(app);
   await register();
-  writeExpectFile(workspace, [app]);
+  writeExpectFile(workspace, [app], [pin]);
 
   let urls = fleet.urls();
   const system = await describeSystem(workspace, app, urls[0]).catch((error: unknown) => {

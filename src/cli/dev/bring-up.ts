@@ -108,7 +108,7 @@ export async function bringUp(
     giveTurn();
     const agent = early ?? startAgent();
     const [system] = await Promise.all([describeSystem(workspace, app), agent && agentUp(workspace, agent)]);
-    writeExpectFile(workspace, [app]);
+    writeExpectFile(workspace, [app], [storedPin(workspace)]);
     writeFileSync(paths.system, JSON.stringify(system, null, 2));
     // The policy file gets those applications from the manifest.
     return { system, processes, stop, register: (other) => allow(chain === undefined ? app : other) };

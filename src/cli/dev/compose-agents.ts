@@ -2,6 +2,7 @@ import { existsSync, statSync } from 'node:fs';
 import { dirname, join } from 'node:path';
 import { setTimeout as delay } from 'node:timers/promises';
 import { readSettings, SETTINGS } from '../shared/project/settings.js';
+import { hex } from '../../lib/encoding/hex.js';
 import { messageChain } from '../../lib/errors/base.js';
 import { versionOf } from '../../lib/files/bounded-file.js';
 import { type Refusal, refusalOf } from './responses.js';
@@ -196,7 +197,8 @@ export class ComposeAgents {
   #publish(app: ComposeApplication): void {
     const { directory, paths } = this.#context.workspace;
     const system = this.system();
-    writeExpectFile(this.#context.workspace, system.applications);
+    const pins = [...this.#agents.values()].map(({ app: { compose } }) => hex(compose.keyProviderId));
+    writeExpectFile(this.#context.workspace, system.applications, pins);
     replaceFile(paths.system, JSON.stringify({ ...readGenerated(paths.system), ...system }, null, 2), 0o644);
     updateFile(directory, environmentFile(directory), shellEnvironment(system));
     updateFile(directory, environmentFile(app.folder), shellEnvironment({ ...system, ...app }));

@@ -6,7 +6,7 @@ import { hex } from '../../lib/encoding/hex.js';
 import { type Checks, expectEqual, expectPrpcRefusal, expectTrue, success } from './checks.js';
 import type { Client } from './http.js';
 import { CHALLENGE, MACHINE_KINDS } from './platforms.js';
-import { acceptedByCommand, refusedByCommand } from './verify-evidence.js';
+import { acceptedByCommand, genuineByCommand, refusedByCommand } from './verify-evidence.js';
 import type { Workspace } from './workspace.js';
 
 /**
@@ -50,13 +50,13 @@ async function documentedQuote(client: Client, workspace: Workspace): Promise<vo
   if (!('rtmrs' in report)) throw new Error('the quote holds no TD report');
   for (const [i, rtmr] of report.rtmrs.entries()) expectEqual(response[`rtmr${i}`], hex(rtmr), `rtmr${i}`);
   expectEqual(response['report_data'], CHALLENGE.padEnd(128, '0'), 'report_data');
-  await acceptedByCommand(quote, workspace);
+  await genuineByCommand(quote, workspace);
 }
 
 async function nsmDocument(client: Client, workspace: Workspace): Promise<void> {
   const padded = CHALLENGE.padEnd(128, '0');
   const { document } = success(await client.get(`/GetAttestation?user_data=0x${padded}&nonce=0x0102`));
-  await acceptedByCommand(Buffer.from(String(document), 'base64'), workspace);
+  await genuineByCommand(Buffer.from(String(document), 'base64'), workspace);
 }
 
 async function attested(client: Client): Promise<Buffer> {

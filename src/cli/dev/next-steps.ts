@@ -19,7 +19,7 @@ const USUAL_SOCKET = '/var/run/dstack.sock';
 
 function verifyCommand({ platform, agentPort }: Workspace, expectFile: string): string {
   const accept = ACCEPTED[platform] === undefined ? '' : ` --accept ${ACCEPTED[platform].join()}`;
-  return `  dstack verify https://127.0.0.1:${agentPort} --strict${accept} --expect ${expectFile} --dev`;
+  return `  dstack verify https://127.0.0.1:${agentPort}${accept} --expect ${expectFile} --dev`;
 }
 
 /**

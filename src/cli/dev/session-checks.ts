@@ -9,7 +9,7 @@ import type { System } from './bring-up.js';
 import { type Checks, expectEqual, expectPrpcRefusal, expectTrue, type Keep, success } from './checks.js';
 import { attestedPair, type ClientPem, machineOf, OTHER_APPS } from './clients.js';
 import { type CompleteResponse, type SessionClient, sessionClient, unixClient } from './http.js';
-import { acceptedByCommand } from './verify-evidence.js';
+import { genuineByCommand } from './verify-evidence.js';
 import type { Workspace } from './workspace.js';
 
 type Machine = Parameters<typeof attestedPair>[0];
@@ -88,7 +88,7 @@ async function kmsEvidence(on: SessionClient, workspace: Workspace): Promise<voi
   const nonce = randomBytes(32);
   const { attestation } = success(await on.post('/prpc/GetSessionEvidence?json', { nonce: hex(nonce) }));
   const expected = hex(reportData(on.exporter, on.serverSpki, nonce));
-  await acceptedByCommand(Buffer.from(String(attestation), 'hex'), workspace, expected);
+  await genuineByCommand(Buffer.from(String(attestation), 'hex'), workspace, expected);
   const short = { nonce: hex(randomBytes(15)) };
   expectPrpcRefusal(await on.post('/prpc/GetSessionEvidence?json', short), 'INVALID_ARGUMENT');
 }

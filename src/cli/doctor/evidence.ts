@@ -5,13 +5,13 @@ import { parseNsmDocument } from '../../attestation/nitro/document.js';
 import { readRoot } from '../../attestation/roots/given-roots.js';
 import { vendorRoots } from '../../attestation/roots/vendor-roots.js';
 import { examine } from '../../attestation/verdict/examine.js';
-import type { EvidenceVerdict } from '../../attestation/verdict/verdict.js';
+import type { Inspection } from '../../attestation/verdict/inspect.js';
 import { decodeAttestation } from '../../attestation/wire/decode.js';
 import { equalBytes } from '../../lib/encoding/bytes.js';
 import { AppraisalError } from '../../lib/errors/appraisal-error.js';
 import { VerificationError } from '../../lib/errors/verification-error.js';
 import { parseCertificate } from '../../lib/x509/certificate.js';
-import { hardwareOf } from '../../attestation/verdict/rows.js';
+import { hardwareOf, rowsOf } from '../../attestation/verdict/rows.js';
 import type { Witnesses } from './clock.js';
 import { isOfCollateral } from './collateral.js';
 import { codeOf, failure, type Finding, notChecked } from './finding.js';
@@ -78,9 +78,9 @@ function checkRootIsKnown(evidence: Uint8Array, given: readonly Uint8Array[]): v
   }
 }
 
-function accepted(verdict: EvidenceVerdict, hasOwnRoots: boolean): Finding {
+function accepted(verdict: Inspection, hasOwnRoots: boolean): Finding {
   const hardware = hardwareOf(verdict.checks.find(({ name }) => name === 'hardware') ?? { value: null });
-  const firmware = verdict.rows.find(({ name }) => name === 'firmware');
+  const firmware = rowsOf(verdict, 'challenge').find(({ name }) => name === 'firmware');
   const says = [
     hasOwnRoots
       ? `fresh, of ${hardware} under a root that is not the vendor's, so it may be simulated`

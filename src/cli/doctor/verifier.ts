@@ -5,9 +5,7 @@ import { isChainOf } from '../../attestation/dcap/missing-chain.js';
 import { assignRoots, readRoot, replacementWarnings, tdxRoots } from '../../attestation/roots/given-roots.js';
 import { recordingJson } from '../../attestation/recording.js';
 import type { Sources } from '../../attestation/sources.js';
-import { judgeEvidence } from '../../attestation/library/judge-evidence.js';
-import type { JudgeOptions } from '../../attestation/verdict/options.js';
-import type { EvidenceVerdict } from '../../attestation/verdict/verdict.js';
+import { type Inspection, inspectEvidence, type InspectOptions } from '../../attestation/verdict/inspect.js';
 import { DstackError } from '../../lib/errors/base.js';
 import { CollateralError } from '../../lib/errors/collateral-error.js';
 import { HttpClient, type HttpResponse } from '../../http/client/client.js';
@@ -26,7 +24,7 @@ import type { Settings } from './settings.js';
 export interface Judged {
   readonly finding: Finding;
   /** Only if the evidence was accepted. */
-  readonly verdict?: EvidenceVerdict | null;
+  readonly verdict?: Inspection | null;
   /** Why it was not. */
   readonly error?: unknown;
 }
@@ -75,10 +73,12 @@ export class Verifier {
   }
 
   /** @throws CollateralError when there is no verdict in time, VerifyInputError for what is no evidence */
-  async judge(evidence: Uint8Array, demands: Pick<JudgeOptions, 'expected' | 'tcb'>): Promise<EvidenceVerdict> {
-    const under = async (sources: Promise<Sources>): Promise<EvidenceVerdict> => {
+  async judge(evidence: Uint8Array, demands: Pick<InspectOptions, 'expected' | 'tcb'>): Promise<Inspection> {
+    const under = async (sources: Promise<Sources>): Promise<Inspection> => {
       const options = { ...demands, roots: this.#settings.roots, at: this.#now() };
-      const judged = sources.then((found) => judgeEvidence(evidence, { ...options, sources: this.#recording(found) }));
+      const judged = sources.then((found) =>
+        inspectEvidence(evidence, { ...options, sources: this.#recording(found) }),
+      );
       const verdict = await within(this.#timeoutMs, 'looking it up', judged).catch((cause: unknown) => {
         throw codeOf(cause) === 'UNAVAILABLE'
           ? new CollateralError('COLLATERAL_UNAVAILABLE', 'no collateral came', { cause })

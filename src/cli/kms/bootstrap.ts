@@ -21,7 +21,7 @@ export async function bootstrapKms(address: string, domain?: string): Promise<Co
       ...table(rows),
       '',
       'These values came over plain HTTP. Before applications get keys, check them with',
-      '`dstack verify --strict --accept root-keys`, and give --measurement the one that you computed',
+      '`dstack verify --accept root-keys`, and give --measurement the one that you computed',
       '(docs/reference/kms-by-hand.md). Let the KMS serve with:',
       `  dstack kms finish ${url.origin}`,
     ],

@@ -1,7 +1,6 @@
 import { existsSync } from 'node:fs';
 import { stat } from 'node:fs/promises';
 import { explainFailure } from '../../../sdk/typescript/src/agent-address.js';
-import { ANY_TCB } from '../../attestation/appraisal/policy.js';
 import { MAX_INPUT_BYTES } from '../../attestation/forms/read-evidence.js';
 import { assignRoots, readRoot, replacementWarnings } from '../../attestation/roots/given-roots.js';
 import { readAccepted } from '../../attestation/verdict/accepted-names.js';
@@ -25,6 +24,7 @@ import type { ChainPlace } from '../chain/config-of-options.js';
 import { type CommandIo, readInput, readOption } from '../command-io.js';
 import { developmentSystem } from '../shared/development/system-file.js';
 import { hasFiles } from '../../verifier/images/has-files.js';
+import { OPTION_NAMES } from './advice.js';
 import { composeHint } from './compose-hint.js';
 import type { ContractReport } from './contract/report.js';
 import { gpuCount } from './gpus.js';
@@ -44,10 +44,9 @@ export interface VerifyCommandOptions
   readonly expect?: string;
   /** Takes roots, collateral and image measurements from `dstack dev`. */
   readonly dev?: boolean;
-  readonly strict?: boolean;
-  /** Names for a strict verdict to accept; each may be a list with commas. */
+  /** Names for the verdict to accept; each may be a list with commas. */
   readonly accept?: readonly string[];
-  /** Demands that the machine attests the server's TLS key. */
+  /** Refuses also plain HTTP on loopback, and where `forwarded` is accepted. */
   readonly connection?: boolean;
   /** Number of GPUs that the machine must have. */
   readonly gpus?: string | null;
@@ -115,8 +114,8 @@ async function readOptions(
     sources: await sourcesOf(options, { explicit, at }, io),
     roots: roots.map(({ file }) => file),
     ...(await snpOptionsOf(options, io)),
-    // Unless it is strict, the command shows the state of the firmware and leaves it to the reader.
-    tcb: ANY_TCB,
+    composeFile: compose ?? undefined,
+    inputNames: OPTION_NAMES,
     images: {
       ...(await imagesOf(options, osImage.files, io)),
       isForDevelopment: osImage.isForDevelopment,
@@ -131,7 +130,6 @@ function demandsOf(options: VerifyCommandOptions, published: ExpectFile, given: 
   const { challenge = null, gpuTolerate = [], accept = [], connection = false, dev = false } = options;
   const expected = withPublished(published, given, gpuCount(options.gpus ?? null));
   const hasGpus = expected.gpus !== undefined;
-  const strict = options.strict === true || published.strict === true;
   if (!hasGpus && gpuTolerate.length > 0) throw new CommandError('USAGE', '--gpu-tolerate needs --gpus');
   if (challenge !== null && options.reportData !== null && !hasGpus)
     throw new CommandError('USAGE', 'give --challenge or --report-data, not both');
@@ -139,14 +137,11 @@ function demandsOf(options: VerifyCommandOptions, published: ExpectFile, given: 
     accept.flatMap((list) => list.split(/\s*,\s*/)),
     '--accept',
   );
-  if (names.length > 0 && !strict)
-    throw new CommandError('USAGE', '--accept needs --strict: only a strict verdict refuses what it does not name');
   const [least, most] = hasGpus ? [32, 32] : [1, 64];
   const asked = challenge === null ? {} : { challenge: hexOption('--challenge', challenge, least, most) };
   return {
     expected: { ...expected, ...asked, connection },
-    strict,
-    accept: strict && dev ? [...names, 'simulated'] : names,
+    accept: dev ? [...names, 'simulated'] : names,
     gpuTolerate,
   };
 }
@@ -194,8 +189,9 @@ async function judge(file: string, options: AnswerOptions, io: CommandIo): Promi
   return judgeAnswer(evidence, options);
 }
 
-const USE_HTTP = 'it speaks no TLS. Write http:// in place of https://, which leaves the connection unchecked';
-const get: Get = (url) => callUrl(url, { timeoutMs: ANSWER_MS, maxAnswer: MAX_INPUT_BYTES, withoutTls: USE_HTTP });
+const USE_HTTP =
+  'it speaks no TLS. Write http:// in place of https://, which beyond this computer needs --accept forwarded';
+const get: Get = (url, maxAnswer) => callUrl(url, { timeoutMs: ANSWER_MS, maxAnswer, withoutTls: USE_HTTP });
 
 /** A host with a dot or a port, and perhaps a path. */
 const ADDRESS = /^(localhost|\[[\da-f:]+\]|[\w-]+(\.[\w-]+)+|[\w-]+(?=:))(:\d+)?(\/|$)/i;
@@ -220,6 +216,6 @@ async function judgeSocket(socket: string, options: AnswerOptions): Promise<Deta
   if (answer.status !== 200) throw new CommandError('UNAVAILABLE', `${socket} gives no evidence: ${refusalOf(answer)}`);
   // A machine that lacks the expected GPUs is refused for that.
   const fresh = answer === ofGpus ? { challenge } : ofGpus === null ? { reportData: challenge } : {};
-  const origin = { takesUnboundGpus: false, isReportDataFresh: true };
+  const origin = { takesUnboundGpus: false, isReportDataFresh: true, withoutCertificate: 'socket' } as const;
   return judgeAnswer(answer.body, { ...options, expected: { ...options.expected, ...fresh } }, origin);
 }

@@ -16,28 +16,20 @@ const MORE_HELP = `
 Exit status: 0 accepted, 1 refused, 2 unreadable or used wrongly, 3 no verdict because a service does not answer.
 
 Examples:
-  dstack verify https://app.example.com --strict --expect expect.json
-  dstack verify https://app.example.com --strict --compose app-compose.json --os-image <hash>
-  dstack verify https://app.example.com --strict --contract <address> --chain-id 8453 --app-id <address>
-  dstack verify answer.json --strict --challenge <hex> --online --expect expect.json
-  dstack verify /var/run/dstack.sock --strict --online --expect expect.json`;
+  dstack verify https://app.example.com --expect expect.json
+  dstack verify https://app.example.com --compose app-compose.json --os-image <hash>
+  dstack verify https://app.example.com --contract <address> --chain-id 8453 --app-id <address>
+  dstack verify answer.json --challenge <hex> --online --expect expect.json
+  dstack verify /var/run/dstack.sock --online --expect expect.json`;
 
 export function verifyCommand(): Command {
   const command = new Command('verify')
     .summary('is it my application, on genuine hardware?')
     .description(
-      'Judge evidence of a TEE: whether it is genuine, and of the application and operating system you expect. It may have any form in which the services hand it out.',
+      'Judge evidence of a TEE: whether it is genuine, fresh, and of the application and operating system you expect. It may have any form in which the services hand it out.',
     )
     .argument('<evidence>', 'URL of an application, socket of a guest agent, file, or - for standard input')
     .optionsGroup('What you expect:')
-    .option('--strict', 'demand current firmware, a challenge, the application and the OS image, and refuse warnings')
-    .option(
-      '--accept <name>',
-      'with --strict: a TCB status, an advisory or another finding to accept; may be repeated',
-      several,
-      [],
-    )
-    .option('--connection', "demand that the same machine attests the server's TLS key")
     .option(
       '--expect <file>',
       "the owner's expect.json: compose hashes, OS images, platforms, KMS roots and GPUs",
@@ -50,10 +42,16 @@ export function verifyCommand(): Command {
       'the OS image it runs on, or the image of a Nitro Enclave; or the folder of an OS image',
       once,
     )
+    .option('--kms-root <hex>', 'ca_pubkey of its KMS, unless --compose pins that; may be repeated', several, [])
     .option('--measurement <hex>', 'its whole measurement, mr_aggregated; may be repeated', several, [])
     .option('--device <id>', 'the device id of a machine that it may run on; may be repeated', several, [])
-    .option('--platform <name>', `where it may run: ${PLATFORMS.join(', ')}; may be repeated`, several, [])
-    .option('--gcp-project <number>', 'the Google Cloud project that it may run in; may be repeated', several, [])
+    .option(
+      '--platform <name>',
+      `where it may run: ${PLATFORMS.join(', ')} (default: tdx and nitro); may be repeated`,
+      several,
+      [],
+    )
+    .option('--gcp-project <number>', 'on GCP: the project that it may run in; may be repeated', several, [])
     .option('--min-tcb-evaluation <number>', "the oldest accepted edition of Intel's ratings of firmware", once)
     .option(
       '--challenge <hex>',
@@ -68,6 +66,9 @@ export function verifyCommand(): Command {
       several,
       [],
     )
+    .option('--accept <name>', 'a TCB status, an advisory or another finding to accept; may be repeated', several, [])
+    .option('--connection', 'refuse also where the connection cannot be checked, as with plain HTTP on loopback')
+    .option('--strict', 'has no effect: every verdict is strict')
     .optionsGroup('What a contract allows now, for the application of --app-id:')
     .option(
       '--contract <address>',

@@ -13,6 +13,7 @@ export interface ExpectedOptions {
   /** File whose hash the compose hash must be. */
   readonly compose?: string | null;
   readonly osImage?: string | null;
+  readonly kmsRoot?: readonly string[];
   readonly device?: readonly string[];
   readonly measurement?: readonly string[];
   readonly platform?: readonly string[];
@@ -28,6 +29,7 @@ export function expectedOf(
     appId = null,
     osImage = null,
     reportData,
+    kmsRoot = [],
     device = [],
     measurement = [],
     platform = [],
@@ -45,6 +47,7 @@ export function expectedOf(
     ...(appId === null ? {} : { appId: hexOption('--app-id', appId, 20) }),
     ...(compose === null ? {} : { composeHash: sha256(compose) }),
     ...(osImage === null ? {} : { osImageHash: hexOption('--os-image', osImage, 32) }),
+    ...(kmsRoot.length === 0 ? {} : { kmsRoots: kmsRoot.map((root) => hexOption('--kms-root', root, 91)) }),
     ...(device.length === 0 ? {} : { devices: device.map((id) => hexOption('--device', id, 32)) }),
     ...(measurement.length === 0 ? {} : { mrAggregated: measurement.map((mr) => hexOption('--measurement', mr, 32)) }),
     ...(platforms.length === 0 ? {} : { platforms }),

@@ -43,7 +43,7 @@ export async function upstreamVerify(
   jsonFields(text);
   try {
     const judged = await upstreamVerdict(sender, evidenceIn(readAnswerJson(text)), judge);
-    verdicts.count({ ...judged.verdict, refusal: judged.refusal }, sender);
+    verdicts.count({ ...judged.evidence, refusal: judged.refusal }, sender);
     return { status: 200, json: responseOf(judged) };
   } catch (error) {
     if (error instanceof FormatError)
@@ -86,14 +86,14 @@ function unreadable(reason: string): VerifyInputError {
   return new VerifyInputError('INPUT_UNREADABLE', reason);
 }
 
-function responseOf({ verdict, confirmed, refusal, image }: UpstreamVerdict): Json {
-  const { appInfo = null, reportData = null } = confirmed ?? {};
+function responseOf({ evidence, refusal, image }: UpstreamVerdict): Json {
+  const { appInfo = null, reportData = null } = evidence.confirmed ?? {};
   const why = refusal === null ? '' : messageChain(refusal);
-  if (!verdict.accepted || appInfo === null || reportData === null)
+  if (evidence.refusal !== null || appInfo === null || reportData === null)
     return { is_valid: false, details: NOTHING_VERIFIED, reason: `Quote verification failed: ${why}` };
-  const { teeVariant, advisoryIds, revocation } = verdict.claims;
+  const { teeVariant, advisoryIds, revocation } = evidence.claims;
   // Upstream gives a NitroTPM this word, although AWS publishes no status and no verifier can set a minimum.
-  const tcbStatus = teeVariant === 'dstack-aws-nitro-tpm' ? 'UpToDate' : verdict.claims.tcbStatus;
+  const tcbStatus = teeVariant === 'dstack-aws-nitro-tpm' ? 'UpToDate' : evidence.claims.tcbStatus;
   const ofQuote = {
     ...NOTHING_VERIFIED,
     quote_verified: true,
@@ -102,7 +102,7 @@ function responseOf({ verdict, confirmed, refusal, image }: UpstreamVerdict): Js
     tcb_status: tcbStatus || null,
     advisory_ids: advisoryIds,
     ...(revocation === undefined ? {} : { revocation_checked: revocation === 'not revoked' }),
-    ...(verdict.checks.some(({ name }) => name === 'storage-encrypted') ? { storage_encrypted: false } : {}),
+    ...(evidence.checks.some(({ name }) => name === 'storage-encrypted') ? { storage_encrypted: false } : {}),
   };
   if (image === null) return { is_valid: false, details: ofQuote, reason: `OS image hash verification failed: ${why}` };
   const identity = IDENTITY.map(([name, key]) => [name, key, hex(appInfo[key])] as const);

@@ -14,7 +14,7 @@ export function evidenceOf({ evidence, evidenceText }: VerifyRequest): Uint8Arra
 
 /** Passes on every field that is present, also an empty one, which the verdict refuses. @throws VerifyInputError */
 export function demandsOf(request: VerifyRequest): Demands {
-  const { expectFile, serverCertificate, strict, accept, gpuTolerate } = request;
+  const { expectFile, serverCertificate, accept, gpuTolerate } = request;
   const given = expectedOf(request);
   return {
     expected:
@@ -22,7 +22,6 @@ export function demandsOf(request: VerifyRequest): Demands {
         ? given
         : withPublished(parseExpectFile(expectFile, 'expect_file'), given, given.gpus ?? null),
     ...(serverCertificate === undefined ? {} : { serverCertificate: certificateOf(serverCertificate) }),
-    strict,
     accept,
     gpuTolerate,
   };

@@ -12,6 +12,7 @@ export function responseOf(verdict: EvidenceVerdict): MessageInitShape<typeof Ve
     summary: verdict.summary.toWellFormed(),
     code: refusal?.code ?? '',
     reason: refusal === null ? '' : messageChain(refusal).toWellFormed(),
+    nextSteps: [...verdict.nextSteps],
     undecided: isUndecided(verdict),
     simulated,
     imageVouchedBy: verdict.imageVouchedBy ?? '',

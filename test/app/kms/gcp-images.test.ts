@@ -34,6 +34,7 @@ import { openWindow } from '../../support/kms/admin-client.js';
 import { post, register, serving } from '../../support/kms/onboard-client.js';
 import { portOf } from '../../support/recorded-kms.js';
 import { onSocket, startAgent } from '../../support/running-agent.js';
+import { oneCheckOfCommand } from '../../support/verifier/one-check.js';
 
 // The dstack-cloud guides name an image after its kernel image, and their VM configuration says nothing else.
 
@@ -138,6 +139,7 @@ describe('machines of the dstack-cloud guides, with image verification on', () =
       const lines: string[] = [];
       const exit = await runVerify(
         {
+          ...oneCheckOfCommand({}),
           file: 'evidence',
           collateral: join(directory, 'collateral.json'),
           at: null,

@@ -4,6 +4,7 @@ import { NOW, SEED } from '../../support/development-kms.js';
 import { startFakeServer } from '../../support/http-fake.js';
 import { attestationOf, machineOn } from '../../support/verifier/machines.js';
 import { startTestVerifier } from '../../support/verifier/running-verifier.js';
+import { ONE_CHECK_FIELDS } from '../../support/verifier/one-check.js';
 
 it('is undecided from the moment at which its collateral ends during an outage', async () => {
   const pccs = await startFakeServer();
@@ -19,7 +20,7 @@ it('is undecided from the moment at which its collateral ends during an outage',
     clock: () => now,
     settings: { attestation: { urls: { pccs: pccs.url, amd_kds: pccs.url } } },
   });
-  const request = { evidenceText: await attestationOf(machineOn('tdx').machine) };
+  const request = { evidenceText: await attestationOf(machineOn('tdx').machine), ...ONE_CHECK_FIELDS };
   expect(await client.verify(request)).toMatchObject({ accepted: true });
   answers = [];
   now += 31 * 86_400;

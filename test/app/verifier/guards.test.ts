@@ -13,6 +13,7 @@ import { type FakeServer, startFakeServer } from '../../support/http-fake.js';
 import { archiveOf, hashOf, serveArchive, SMALL_IMAGE } from '../../support/images/small-image.js';
 import { APP, attestationOf, legacyMachine, machineOn } from '../../support/verifier/machines.js';
 import { startTestVerifier } from '../../support/verifier/running-verifier.js';
+import { ONE_CHECK_FIELDS } from '../../support/verifier/one-check.js';
 
 async function fakeServer(): Promise<FakeServer> {
   const server = await startFakeServer();
@@ -50,7 +51,7 @@ it('requests a URL in a certificate only from a host that the operator lists, an
     vmConfig: null,
     publishedAt: publisher.url,
   });
-  const request = { evidenceText: await attestationOf(machine) };
+  const request = { evidenceText: await attestationOf(machine), ...ONE_CHECK_FIELDS };
   const start = (hosts: readonly string[]) =>
     startTestVerifier({
       collateral: null,
@@ -98,9 +99,16 @@ it('answers others while an image is downloaded, and finishes that call when it 
     settings: { image_download_url: `${server.url}/{OS_IMAGE_HASH}` },
   });
   const osImageHash = hashOf(SMALL_IMAGE);
-  const slow = client.verify({ evidenceText: await attestationOf(legacyMachine(osImageHash)), osImageHash });
+  const slow = client.verify({
+    evidenceText: await attestationOf(legacyMachine(osImageHash)),
+    osImageHash,
+    ...ONE_CHECK_FIELDS,
+  });
   const send = await waiting;
-  const other = await client.verify({ evidenceText: await attestationOf(machineOn('tdx').machine) });
+  const other = await client.verify({
+    evidenceText: await attestationOf(machineOn('tdx').machine),
+    ...ONE_CHECK_FIELDS,
+  });
   const stopped = stop(20_000);
   send();
   expect([other.accepted, (await slow).accepted]).toEqual([true, true]);

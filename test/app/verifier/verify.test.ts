@@ -22,18 +22,18 @@ import { temporaryFolder } from '../../support/images/small-image.js';
 import { APP, attestationOf, CHALLENGE, machineOn } from '../../support/verifier/machines.js';
 import { startTestVerifier } from '../../support/verifier/running-verifier.js';
 import { raCertificate } from '../../support/verifier/ra-certificate.js';
+import { ONE_CHECK_FIELDS } from '../../support/verifier/one-check.js';
 
 const CONNECT = '/dstack.verifier.v1.Verifier/Verify';
 const { machine, osImageHash, composeHash } = machineOn('tdx');
 const attestation = await attestationOf(machine);
 const evidenceText = JSON.stringify({ attestation });
-const expected = { challenge: CHALLENGE, composeHash, osImageHash, strict: true, accept: ['simulated'] };
+const expected = { challenge: CHALLENGE, composeHash, osImageHash, accept: ['simulated'] };
 const inSnakeCase = {
   evidence_text: evidenceText,
   challenge: CHALLENGE,
   compose_hash: composeHash,
   os_images: { any_of: ['00'.repeat(32), osImageHash] },
-  strict: true,
   accept: ['simulated'],
 };
 
@@ -78,7 +78,7 @@ describe('one verdict', () => {
     const { client } = await startTestVerifier();
     for (const platform of ['tdx', 'gcp-tdx', 'nitro', 'nitro-tpm', 'sev-snp'] as const) {
       const guest = machineOn(platform);
-      const request = { evidenceText: await attestationOf(guest.machine), challenge: CHALLENGE };
+      const request = { evidenceText: await attestationOf(guest.machine), challenge: CHALLENGE, ...ONE_CHECK_FIELDS };
       const [right, wrong] = [{ osImageHash: guest.osImageHash }, { osImageHash: '00'.repeat(32) }];
       const settings = platform === 'gcp-tdx' ? { image: { gcp_pcr0: [hex(developmentGcpPcr0())] } } : null;
       const asked = settings === null ? client : (await startTestVerifier({ settings })).client;
@@ -118,10 +118,12 @@ it('takes an expect file as it is, and lets no field replace a value of it', asy
   const { evidence, published, measurements } = await publishedApplication();
   const { client } = await startTestVerifier({ measurements });
   const expectFile = JSON.stringify(published, null, 2);
-  expect(await client.verify({ evidence, expectFile })).toMatchObject({ accepted: true });
+  expect(await client.verify({ evidence, expectFile, accept: ['simulated', 'recording'] })).toMatchObject({
+    accepted: true,
+  });
   const otherKms = JSON.stringify({ ...published, kmsRoots: published.kmsRoots.slice(0, 1) });
   expect(await client.verify({ evidence, expectFile: otherKms })).toMatchObject({ code: 'KMS_ROOT_MISMATCH' });
-  const strictFile = JSON.stringify({ ...published, strict: true });
+  const strictFile = JSON.stringify({ ...published, strict: false });
   expect(await client.verify({ evidence, expectFile: strictFile, strict: false })).toMatchObject({ accepted: false });
   for (const more of [
     { appId: published.appId },
@@ -159,7 +161,7 @@ it('judges GPUs', async () => {
     gpuRoots: [gpus.roots.device, gpus.roots.reference],
   });
   const answer = await gpu.answerWithGpus(gpu.machineWith([gpu.gpuEvent(record, 2)]), gpus, { record });
-  const request = { evidenceText: answer, challenge: hex(gpu.CHALLENGE) };
+  const request = { evidenceText: answer, challenge: hex(gpu.CHALLENGE), ...ONE_CHECK_FIELDS };
   const verdict = await client.verify({ ...request, gpus: 2, gpuTolerate: ['signer-on-hold'] });
   expect(verdict).toMatchObject({ accepted: true, gpus: [{ kind: 'gpu' }, { kind: 'gpu' }] });
   expect(JSON.parse(verdict.gpus[0]?.statementJson ?? '')).toMatchObject({ claimed: { by: 'unknown-code' } });
@@ -179,7 +181,7 @@ it('applies the minimum firmware of SEV-SNP on both routes', async () => {
     writeFileSync(file, JSON.stringify([{ cpuid, ...reportedLevels, snp }]));
     const settings = { attestation: { sev_snp_tcb_requirements_file: file } };
     const { client, post } = await startTestVerifier({ settings });
-    const verdict = await client.verify({ evidenceText: evidence });
+    const verdict = await client.verify({ evidenceText: evidence, ...ONE_CHECK_FIELDS });
     expect(verdict).toMatchObject({ accepted, code: accepted ? '' : 'TCB_STATUS_NOT_ACCEPTED' });
     expect((await post('/verify', { attestation: evidence })).json).toMatchObject({ is_valid: accepted });
   }
@@ -206,8 +208,7 @@ describe('no expectation goes unchecked', () => {
       '"at":"2020-01-01T00:00:00Z"',
       '"gpus":0',
       '"strict":"yes"',
-      '"accept":["simulated"]',
-      '"strict":true,"accept":["simulatd"]',
+      '"accept":["simulatd"]',
       '"gpu_tolerate":["unbound"]',
       '"evidence":"00000000"',
     ].map(withEvidence);
@@ -258,7 +259,9 @@ it('accepts no GPU when the recorded answers cannot be read', async () => {
   });
   const answer = await gpu.answerWithGpus(gpu.machineWith([gpu.gpuEvent(record, 1)]), gpus, { record });
   rmSync(join(directory, 'collateral.json'));
-  expect(await client.verify({ evidenceText: answer, challenge: hex(gpu.CHALLENGE), gpus: 1 })).toMatchObject({
+  expect(
+    await client.verify({ evidenceText: answer, challenge: hex(gpu.CHALLENGE), gpus: 1, ...ONE_CHECK_FIELDS }),
+  ).toMatchObject({
     accepted: false,
     undecided: true,
     code: 'COLLATERAL_UNAVAILABLE',

@@ -1,7 +1,7 @@
 import { expect, it } from 'vitest';
 import { platformBehind } from '../../../src/attestation/dcap/components-behind.js';
 import { parseTcbInfo } from '../../../src/attestation/dcap/tcb-info.js';
-import { ANY_TCB, judgeEvidence } from '../../../src/attestation/index.js';
+import { judgeEvidence } from '../../../src/attestation/index.js';
 import { NO_SOURCES } from '../../../src/attestation/sources.js';
 import { parseQuote, type TdReport } from '../../../src/attestation/tdx/quote.js';
 import { DEVELOPMENT_MACHINE } from '../../../src/simulator/tdx/tdx-machine.js';
@@ -88,7 +88,7 @@ it('a TDX module with an identity is compared with that, and an update since the
 });
 
 it.each([
-  ['warning', ANY_TCB],
+  ['warning', { acceptedTcbStatuses: ['OutOfDate'], acceptedAdvisoryIds: ['INTEL-SA-1'] }],
   ['failed', {}],
   ['failed', { acceptedTcbStatuses: ['OutOfDate'] }],
 ])('the %s row of a verdict says once what is behind', async (result, tcb) => {

@@ -9,11 +9,12 @@ import { pccsOf, tdxHost, withoutChain } from '../../support/attestation/tdx-hos
 import { startFakeServer } from '../../support/http-fake.js';
 import { certificate } from '../../support/mini-ca.js';
 import { NOW, pki, signedCollateral } from '../../support/signed-collateral.js';
+import { OTHER_DEMANDS } from '../../support/verifier/one-check.js';
 
 const [host, neighbour] = [tdxHost(4), tdxHost(5)];
 
 async function outcome(quote: Uint8Array, sources: Sources, roots = [pki.root]): Promise<string> {
-  const { refusal } = await judgeEvidence(quote, { at: new Date(NOW * 1000), sources, roots });
+  const { refusal } = await judgeEvidence(quote, { at: new Date(NOW * 1000), sources, roots, accept: OTHER_DEMANDS });
   return refusal === null ? 'accepted' : `${refusal.code}: ${messageChain(refusal)}`;
 }
 

@@ -1,6 +1,5 @@
 import { describe, expect, it, onTestFinished, vi } from 'vitest';
 import {
-  ANY_TCB,
   gpusInAnswer,
   judgeEvidence,
   judgeGpus,
@@ -18,12 +17,15 @@ import { evidenceIndex, evidenceRoots } from '../../support/attestation/evidence
 import { CHALLENGE, testGpus } from '../../support/attestation/gpu-machine.js';
 import { refusedWith } from '../../support/refused-with.js';
 import { hex, vector, vectorText } from '../../support/vectors.js';
+import { OTHER_DEMANDS } from '../../support/verifier/one-check.js';
+import { clock } from '../../support/development-kms.js';
 
 const EVIDENCE = vector('evidence/tdx.bin');
 const OPTIONS = {
   at: new Date(evidenceIndex.made_at * 1000),
   sources: recordedSources(vectorText('evidence/collateral.json')),
   roots: [evidenceRoots.tdx],
+  accept: OTHER_DEMANDS,
 };
 const WRONG = '00'.repeat(32);
 const judge = (more: object) => judgeEvidence(EVIDENCE, { ...OPTIONS, ...more } as JudgeOptions);
@@ -41,8 +43,9 @@ it.each<[object, string]>([
   [{ reference: [new Uint8Array(48)] }, 'would not be checked'],
   [{ stirct: true }, 'write strict'],
   [{ strict: 'true' }, 'neither true nor false'],
-  [{ accept: 'OutOfDate', strict: true }, 'not a list'],
-  [{ accept: ['OutOfDate'] }, 'accept needs strict'],
+  [{ accept: 'OutOfDate' }, 'not a list'],
+  [{ tcb: { acceptedAdvisoryIds: 'any' } }, 'name each status and advisory in accept'],
+  [{ tcb: { tcbGraceSeconds: 1 } }, 'name each status and advisory in accept'],
   [{ expected: Promise.resolve({ composeHash: WRONG }) }, 'await it'],
   [{ expected: new Map([['composeHash', WRONG]]) }, 'class Map'],
   [{ expected: [] }, 'class Array'],
@@ -89,9 +92,20 @@ it('reads an expect file that was read as text with its byte order mark', () => 
   expect(parseExpectFile(`\uFEFF{"version":1,"osImages":["${WRONG}"]}`)).toEqual({ osImages: [WRONG] });
 });
 
-it('lets no blanket weaken a strict verdict', async () => {
-  const { refusal } = await judge({ tcb: ANY_TCB, expected: { strict: true } });
+it('takes strict: false for nothing', async () => {
+  const { refusal } = await judge({ strict: false, accept: ['simulated'], expected: { strict: false } });
   expect(refusal?.code).toBe('EXPECTATION_MISSING');
+});
+
+it("judgeGpus returns only if NVIDIA's answers can be had", async () => {
+  const gpus = testGpus(1);
+  const evidence = parseGpuBundle(gpus.collect(CHALLENGE));
+  const options = { now: clock(), nonce: CHALLENGE, roots: gpus.roots };
+  expect(await judgeGpus(evidence, { ...options, answers: gpus.answers })).toMatchObject({ verified: true });
+  await expect(judgeGpus(evidence, { ...options, answers: OPTIONS.sources.gpus })).rejects.toMatchObject({
+    name: 'CollateralError',
+    code: 'COLLATERAL_UNAVAILABLE',
+  });
 });
 
 describe('evidence', () => {

@@ -2,14 +2,14 @@ import { createHash } from 'node:crypto';
 import { readFileSync } from 'node:fs';
 import { runInNewContext } from 'node:vm';
 import { expect, it } from 'vitest';
-import { ANY_TCB, publicServices, recordedSources, verifyUrl as withFetch } from '../../../src/attestation/index.js';
+import { publicServices, recordedSources, verifyUrl as withFetch } from '../../../src/attestation/index.js';
 import { sparePort } from '../../../src/cli/dev/free-port.js';
 import { verifyUrl } from '../../../src/verifier/library.js';
 import { collateralWith, libraryOptions, startMachine, type VerifiableMachine } from '../../support/cli/machines.js';
 
 function expectFileOf({ composeFile, osImage }: VerifiableMachine) {
   const composeHashes = [createHash('sha256').update(readFileSync(composeFile)).digest('hex')];
-  return { version: 1, composeHashes, osImages: [osImage], strict: true };
+  return { version: 1, composeHashes, osImages: [osImage] };
 }
 const optionsOf = (machine: VerifiableMachine) => ({ ...libraryOptions(machine), accept: ['simulated'] });
 
@@ -57,13 +57,15 @@ it('names the reason why it got no answer in its own message', async () => {
   await expect(ask(withFetch, closed, { fetch: ofAnotherRealm })).rejects.toThrow('gives no answer: fetch failed: why');
 });
 
-it('throws for outdated firmware under strict, whatever blanket or grace period is given', async () => {
+it('throws for outdated firmware, unless its status is named', async () => {
   const machine = await startMachine('tdx');
   const sources = recordedSources(readFileSync(collateralWith(machine, 'OutOfDate', [])));
   const verify = (tcb: object) =>
     verifyUrl(machine.url, expectFileOf(machine), { ...optionsOf(machine), sources, tcb });
-  for (const tcb of [ANY_TCB, { tcbGraceSeconds: 1e10 }])
-    await expect(verify(tcb)).rejects.toMatchObject({ code: 'TCB_STATUS_NOT_ACCEPTED' });
+  await expect(verify({})).rejects.toMatchObject({
+    code: 'TCB_STATUS_NOT_ACCEPTED',
+    message: expect.stringContaining('give accept: ["OutOfDate"].'),
+  });
   expect((await verify({ acceptedTcbStatuses: ['OutOfDate'] })).summary).toContain('firmware OutOfDate');
 });
 

@@ -12,10 +12,17 @@ import { developmentRoots } from '../../../src/simulator/roots.js';
 import { SEED } from '../../support/agent-directory.js';
 import { bytes } from '../../support/agent-fixture.js';
 import { CHALLENGE, testGpus } from '../../support/attestation/gpu-machine.js';
-import { collateralWith, libraryOptions, startMachine, verify } from '../../support/cli/machines.js';
+import {
+  collateralWith,
+  libraryOptions,
+  startMachine,
+  type VerifiableMachine,
+  verify,
+} from '../../support/cli/machines.js';
 import { clock } from '../../support/running-agent.js';
 import { startTestVerifier } from '../../support/verifier/running-verifier.js';
 import { wrongTypes } from '../../support/wrong-types.js';
+import { OTHER_DEMANDS } from '../../support/verifier/one-check.js';
 
 const ADVISORY = 'INTEL-SA-00615';
 const hexOf = (length: number): string => 'ab'.repeat(length);
@@ -37,8 +44,7 @@ const UNMET = {
   minimumTcbEvaluationNumber: 999,
   gpus: 2,
   connection: true,
-  strict: true,
-} satisfies Required<Omit<library.Expected, 'accept'>>;
+} satisfies Required<Omit<library.Expected, 'accept' | 'strict'>>;
 
 const isAccepted = (verdict: Promise<{ readonly accepted: boolean }>): Promise<boolean> =>
   verdict.then(
@@ -49,12 +55,13 @@ const isAccepted = (verdict: Promise<{ readonly accepted: boolean }>): Promise<b
 /** An instance of a class whose getters give the values. */
 const inheriting = (values: object, own: object = {}) => Object.assign(Object.create(values), own) as never;
 
+const optionsOf = (machine: VerifiableMachine) => ({ ...libraryOptions(machine), accept: OTHER_DEMANDS });
+
 async function machineAndEvidence(gpus = 0) {
   vi.spyOn(process, 'emitWarning').mockImplementation(() => undefined);
   const machine = await startMachine('tdx', { tls: 'off' }, gpus);
   const { attestation } = await new DstackClient(machine.agent.directory.dstackSock).attest('data');
-  const judge = (more: object) =>
-    isAccepted(library.judgeEvidence(attestation, { ...libraryOptions(machine), ...more }));
+  const judge = (more: object) => isAccepted(library.judgeEvidence(attestation, { ...optionsOf(machine), ...more }));
   return { machine, attestation, judge };
 }
 
@@ -62,15 +69,15 @@ it('the library accepts outdated firmware by no value of another type', async ()
   const { machine, judge } = await machineAndEvidence();
   const sources = library.recordedSources(readFileSync(collateralWith(machine, 'OutOfDate', [ADVISORY])));
   for (const [name, right, others] of [
-    ['tcbGraceSeconds', 2 * 86_400, { acceptedAdvisoryIds: 'any' }],
-    ['acceptedTcbStatuses', ['OutOfDate'], { acceptedAdvisoryIds: 'any' }],
+    ['acceptedTcbStatuses', ['OutOfDate'], { acceptedAdvisoryIds: [ADVISORY] }],
     ['acceptedAdvisoryIds', [ADVISORY], { acceptedTcbStatuses: ['OutOfDate'] }],
   ] as const) {
     expect(await judge({ sources, tcb: { ...others, [name]: right } })).toBe(true);
     for (const [form, wrong] of wrongTypes(right))
       expect(await judge({ sources, tcb: { ...others, [name]: wrong } }), `${name}: ${form}`).toBe(false);
   }
-  for (const [form, tcb] of wrongTypes(library.ANY_TCB)) expect(await judge({ sources, tcb }), form).toBe(false);
+  for (const [form, tcb] of wrongTypes({ acceptedTcbStatuses: ['OutOfDate'], acceptedAdvisoryIds: [ADVISORY] }))
+    expect(await judge({ sources, tcb }), form).toBe(false);
 });
 
 it('the library loses no demand that has another type, or is inherited', async () => {
@@ -94,11 +101,11 @@ it('verifyUrl and expect files lose no inherited demand', async () => {
   const { machine } = await machineAndEvidence();
   const composeHash = createHash('sha256').update(readFileSync(machine.composeFile)).digest('hex');
   const ask = (expected: object, inherited: object = {}) =>
-    isAccepted(library.verifyUrl(machine.url, expected, inheriting(inherited, libraryOptions(machine))));
+    isAccepted(library.verifyUrl(machine.url, expected, inheriting(inherited, optionsOf(machine))));
   expect(await ask({ composeHash })).toBe(true);
   expect(await ask(inheriting({ composeHash: UNMET.composeHash }))).toBe(false);
   expect(await ask(inheriting({ devices: UNMET.devices }, { version: 1, composeHashes: [composeHash] }))).toBe(false);
-  for (const options of [{ strict: true }, { tcb: { minimumTcbEvaluationNumber: 999 } }])
+  for (const options of [{ tcb: { minimumTcbEvaluationNumber: 999 } }])
     expect(await ask({ composeHash }, options)).toBe(false);
 });
 
@@ -111,7 +118,7 @@ it('no number of GPUs is lost', async () => {
   const { bundles, bootRecord } = library.gpusInAnswer(answer);
   const own = { challenge: CHALLENGE, bundles, bootRecord };
   const judge = (gpus: object) =>
-    isAccepted(library.judgeEvidence(answer, { ...libraryOptions(machine), gpus: gpus as never }));
+    isAccepted(library.judgeEvidence(answer, { ...optionsOf(machine), gpus: gpus as never }));
   expect(await judge(own)).toBe(true);
   for (const values of [{ count: 2 }, { sessionKeyHash: CHALLENGE }])
     expect(await judge(inheriting(values, own))).toBe(false);
@@ -119,7 +126,7 @@ it('no number of GPUs is lost', async () => {
 
   const evidence = library.parseGpuBundle(testGpus(1).collect(CHALLENGE));
   const { device, reference } = testGpus(1).roots;
-  const answers = library.recordedSources('[]').gpus;
+  const answers = testGpus(1).answers;
   const options = { now: clock(), nonce: CHALLENGE, roots: { device, reference }, answers };
   expect((await library.judgeGpus(evidence, options)).devices).toHaveLength(1);
   await expect(library.judgeGpus(evidence, inheriting({ expectedGpus: 2 }, options))).rejects.toHaveProperty('code');
@@ -131,7 +138,7 @@ it('the Verifier service refuses a demand of another type', async () => {
   const { post } = await startTestVerifier({ clock, roots: developmentRoots(bytes(SEED)), collateral });
   for (const path of ['/prpc/Verify?json', '/dstack.verifier.v1.Verifier/Verify']) {
     const accepts = async (more: object) =>
-      (await post(path, { evidence_text: attestation, ...more })).json['accepted'] === true;
+      (await post(path, { evidence_text: attestation, accept: OTHER_DEMANDS, ...more })).json['accepted'] === true;
     expect(await accepts({})).toBe(true);
     for (const [name, right] of Object.entries(UNMET)) {
       const field = name.replaceAll(/[A-Z]/g, '_$&').toLowerCase();

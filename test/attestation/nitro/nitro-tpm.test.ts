@@ -18,6 +18,7 @@ import { testBundledVerifier } from '../../support/attestation/bundle-tests.js';
 import { document, intermediate, MADE_AT_MS, payload, root, seal } from '../../support/attestation/mini-nitro.js';
 import { certificate } from '../../support/mini-ca.js';
 import { app } from '../../support/simulator/development.js';
+import { oneCheck, OTHER_DEMANDS } from '../../support/verifier/one-check.js';
 
 const MODULE_ID = 'i-0123456789abcdef0-tpm0000000000000000';
 const events = bootEvents({ ...app, keyProvider: { name: 'kms', id: '' } }, 1);
@@ -44,7 +45,7 @@ function attestation(platform = tpm(), stack: Partial<StackEvidence> = {}): Uint
 }
 
 const judge = (evidence: Uint8Array, expected: Expected = {}, atMs = MADE_AT_MS) =>
-  judgeEvidence(evidence, { at: new Date(atMs), roots: [root.der], expected });
+  judgeEvidence(evidence, oneCheck({ at: new Date(atMs), roots: [root.der], expected }));
 
 type Row = [name: string, code: string | undefined, evidence: Uint8Array];
 const changed = (index: number): Uint8Array =>
@@ -77,9 +78,10 @@ describe('NitroTPM evidence', () => {
 
   const shared = {
     collateral: null,
+    accept: OTHER_DEMANDS,
     roots: [Buffer.from(root.der).toString('base64')],
     at: MADE_AT_MS / 1000,
-    expected,
+    expected: { ...expected, platforms: ['nitro-tpm'] },
   };
   testBundledVerifier(
     ROWS.map(([name, , evidence]) => ({ name, evidence: Buffer.from(evidence).toString('base64'), ...shared })),
@@ -103,6 +105,8 @@ describe('NitroTPM evidence', () => {
     expect(checks.filter(({ tier }) => tier !== 'none').map(({ name }) => name)).toEqual([
       'hardware',
       'application-measured',
+      'kms-root',
+      'platform',
       'vendor-root',
       'time',
     ]);
@@ -112,6 +116,7 @@ describe('NitroTPM evidence', () => {
     const { checks } = await judge(tpmDocument());
     expect(checks.filter(({ tier }) => tier !== 'none')).toMatchObject([
       { name: 'hardware', value: 'aws-nitro-tpm' },
+      { name: 'platform' },
       { name: 'vendor-root' },
       { name: 'time' },
     ]);

@@ -1,5 +1,5 @@
 import { describe, expect, it } from 'vitest';
-import { ANY_TCB, judgeEvidence, type JudgeOptions } from '../../../src/attestation/index.js';
+import { judgeEvidence, type JudgeOptions } from '../../../src/attestation/index.js';
 import { amdRoot } from '../../../src/attestation/roots/amd-roots.js';
 import { assignRoots, readRoot, replacementWarnings } from '../../../src/attestation/roots/given-roots.js';
 import { readSnpTcbRequirements } from '../../../src/attestation/sev-snp/tcb-requirements.js';
@@ -9,6 +9,7 @@ import { encodePem } from '../../../src/lib/encoding/pem.js';
 import { NOW, pem } from '../../support/attestation/mini-amd.js';
 import { type Machine, machine } from '../../support/attestation/snp-machine.js';
 import { crl } from '../../support/mini-ca.js';
+import { oneCheck, OTHER_DEMANDS } from '../../support/verifier/one-check.js';
 
 const [milan, turin] = [machine(), machine({ product: 'Turin' })];
 const MINIMUM = { cpuid: '00a00f10', bootloader: 4, tee: 2, snp: 24, microcode: 219 };
@@ -17,7 +18,7 @@ const chainFile = ({ intermediate, root }: Machine) => Buffer.concat([pem(interm
 /** The refusal, or the rows about revocation and firmware. */
 async function judge(made: Machine, options: Partial<JudgeOptions> = {}, report = made.report()): Promise<string> {
   const files = { roots: [chainFile(made)], amdCertificates: [made.leaf.der] };
-  const verdict = await judgeEvidence(report, { at: new Date(NOW * 1000), tcb: ANY_TCB, ...files, ...options });
+  const verdict = await judgeEvidence(report, oneCheck({ at: new Date(NOW * 1000), ...files, ...options }));
   if (verdict.refusal !== null) return `${verdict.refusal.code}: ${verdict.refusal.message}`;
   return verdict.rows.map(({ name, result }) => `${name} ${result}`).join(', ');
 }
@@ -32,14 +33,16 @@ it.each([
   expect([explicit[0]?.technologies, replacementWarnings(explicit)]).toEqual([['sevSnp'], []]);
 });
 
-it('under strict, an accepted OutOfDate does not stand in for a minimum', async () => {
+it('an accepted OutOfDate does not stand in for a minimum', async () => {
   const report = milan.report({ edit: (bytes) => bytes.writeUInt8(3, 0x1f0) });
-  expect(await judge(milan, {}, report)).toContain('firmware warning');
-  expect(await judge(milan, { strict: true, accept: ['OutOfDate'] }, report)).toContain('"unchecked-firmware"');
+  expect(
+    await judge(milan, { accept: [...OTHER_DEMANDS, 'OutOfDate'], expected: { platforms: ['sev-snp'] } }, report),
+  ).toContain('firmware warning');
+  expect(await judge(milan, { accept: ['OutOfDate'] }, report)).toContain('no minimum firmware');
 });
 
 it('lets no accepted status override a minimum', async () => {
-  const options = { strict: true, accept: ['OutOfDate'], sevSnpTcbRequirements: [{ ...MINIMUM, snp: 99 }] };
+  const options = { accept: ['OutOfDate'], sevSnpTcbRequirements: [{ ...MINIMUM, snp: 99 }] };
   expect(await judge(milan, options, milan.report({ version: 3 }))).toMatch(/^TCB_STATUS_NOT_ACCEPTED.*snp \d+ < 99$/);
 });
 

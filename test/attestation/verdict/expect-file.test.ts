@@ -10,6 +10,7 @@ async function refusal(change: object, provider?: 'tpm'): Promise<string | undef
     roots: [tdxRoot],
     sources: recordedSources(collateral),
     images: knownImages(measurements),
+    accept: ['simulated', 'recording'],
     expected: parseExpectFile(JSON.stringify({ ...published, ...change })),
   });
   return verdict.refusal?.code;
@@ -21,6 +22,8 @@ it('accepts any listed value, and no other', async () => {
   expect(await refusal({ composeHashes: ['00'.repeat(32)] })).toBe('COMPOSE_HASH_MISMATCH');
   expect(await refusal({ osImages: ['00'.repeat(32), '01'.repeat(32)] })).toMatch(/^IMAGE_/);
   expect(await refusal({ kmsRoots: ['00'.repeat(91)] })).toBe('KMS_ROOT_MISMATCH');
+  for (const strict of [true, false, undefined])
+    expect(await refusal({ strict, kmsRoots: undefined })).toBe('EXPECTATION_MISSING');
   expect(await refusal({}, 'tpm')).toBe('KMS_ROOT_MISMATCH');
 });
 
@@ -33,9 +36,8 @@ it.each([
   [{ composeHashes: undefined, osImages: undefined }, 'names no code'],
   [{ gpus: '2' }, 'gpus is not a number'],
   [{ strict: 'true' }, 'strict is neither true nor false'],
-  [{ strict: true, accept: ['simulated'] }, 'may accept only TCB statuses and advisories'],
-  [{ strict: true, accept: ['outofdate'] }, 'neither an advisory'],
-  [{ accept: ['OutOfDate'] }, 'accept needs strict'],
+  [{ accept: ['simulated'] }, 'may accept only TCB statuses and advisories'],
+  [{ accept: ['outofdate'] }, 'neither an advisory'],
 ])('never skips a check: %j', async (change, reason) => {
   await expect(refusal(change)).rejects.toThrow(reason);
 });

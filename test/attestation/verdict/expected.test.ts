@@ -61,7 +61,7 @@ it.each([
   const { confirmed } = await judgeAnswer(Buffer.from(await attestationOf(machineOn('sev-snp').machine)), TRUST);
   if (confirmed === null) throw new Error('not genuine');
   const rawDeviceId = new Uint8Array(64).fill(byte);
-  const context = { claims: [], images: NO_KNOWN_IMAGES, vouchesForGpus: false };
+  const context = { claims: [], images: NO_KNOWN_IMAGES, vouchesForGpus: false, composeFile: null };
   const { checks } = await expectedChecks(
     readExpected({ devices: [sha256(rawDeviceId)] }),
     { ...confirmed, rawDeviceId },
@@ -101,10 +101,10 @@ it.each([
   for (const value of wrong) expect(() => readExpected({ [name]: value } as Expected)).toThrow(name);
 });
 
-it('names a time that is not the present, also under strict and in a refusal', async () => {
+it('names a time that is not the present, also in a refusal', async () => {
   const { machine, ...code } = machineOn('tdx');
-  const options = { ...TRUST, expected: { ...code, challenge: CHALLENGE }, strict: true, accept: ['simulated'] };
-  const usual = 'SIMULATED, application and operating system as expected';
+  const options = { ...TRUST, expected: { ...code, challenge: CHALLENGE }, accept: ['simulated'] };
+  const usual = 'SIMULATED, application and operating system as expected, connection not checked';
   const evidence = await attestationOf(machine);
   expect((await judgeEvidence(evidence, { ...options, at: new Date() })).summary).toBe(usual);
   for (const hours of [-5, 5, 24 * 400]) {

@@ -1,7 +1,6 @@
 import { describe, expect, it } from 'vitest';
 import type { RuntimeEvent } from '../../../src/attestation/evidence/attestation.js';
 import {
-  ANY_TCB,
   type ExpectedGpus,
   type EvidenceVerdict,
   judgeEvidence,
@@ -27,6 +26,7 @@ import {
   vouched,
 } from '../../support/attestation/gpu-machine.js';
 import { hex } from '../../support/vectors.js';
+import { OTHER_DEMANDS } from '../../support/verifier/one-check.js';
 
 const GPUS = testGpus(2);
 const RECORD = bootRecordOf(GPUS);
@@ -36,7 +36,7 @@ const OPTIONS = {
   at: new Date(NOW * 1000),
   sources: { ...recordedSources(recordingJson(vendorAnswers(SEED, { now: NOW }))), gpus: GPUS.answers },
   roots: [developmentRoots(SEED).tdx, GPUS.roots.device, GPUS.roots.reference],
-  tcb: ANY_TCB,
+  accept: OTHER_DEMANDS,
 } satisfies JudgeOptions;
 const FRESH = { challenge: CHALLENGE, bundles: [BUNDLE], bootRecord: RECORD } satisfies ExpectedGpus;
 
@@ -86,7 +86,11 @@ it('says that on SEV-SNP nothing measures the mode of the GPUs', async () => {
   const app = { appId: Buffer.from(APP_ID, 'hex'), composeHash: Buffer.from(COMPOSE_HASH, 'hex'), ...none };
   const guest = createDevelopmentSnp({ seed: SEED, app, imageHash: IMAGE, vmConfig: null });
   const roots = [...OPTIONS.roots, guest.root];
-  const { accepted, gpus } = await judge(await vouched(guest, [BUNDLE]), { bootRecord: null, count: 2 }, { roots });
+  const { accepted, gpus } = await judge(
+    await vouched(guest, [BUNDLE]),
+    { bootRecord: null, count: 2 },
+    { roots, expected: { platforms: ['sev-snp'] } },
+  );
   expect([accepted, gpus.length]).toEqual([true, 2]);
   expect(gpus[0]).toMatchObject({
     claimed: { inThisMachine: true, confidentialComputing: null, developerTools: null },

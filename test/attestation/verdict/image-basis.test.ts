@@ -14,6 +14,7 @@ import { plainBoot, withVtpm } from '../../support/attestation/with-vtpm.js';
 import { verify } from '../../support/cli/machines.js';
 import { createWorkspace, IMAGE, launchMeasurements, machineOf, NOW } from '../../support/development-kms.js';
 import { app, naming, otherImage } from '../../support/kms/callers.js';
+import { ANYWHERE } from '../../support/verifier/one-check.js';
 
 const { directory } = createWorkspace();
 afterAll(() => rmSync(directory, { recursive: true }));
@@ -36,7 +37,7 @@ async function byCommand(machine: EvidenceSource, osImage: string) {
   return JSON.parse(lines.join(''));
 }
 
-/** The library's strict verdict. The command reads the list with another reader, and must agree. */
+/** The library's verdict. The command reads the list with another reader, and must agree. */
 async function verdictOn(machine: EvidenceSource, launches: object[]) {
   const list = JSON.stringify({ [hex(IMAGE)]: launches });
   writeFileSync(trust.knownMeasurements, list);
@@ -46,7 +47,13 @@ async function verdictOn(machine: EvidenceSource, launches: object[]) {
     roots: trust.roots.map((path) => readFileSync(path)),
     sources: recordedSources(readFileSync(trust.collateral)),
     images: { ...knownImages(list), gcpFirmware: trust.gcpPcr0 },
-    expected: { reportData, composeHash: app.composeHash, osImageHash: IMAGE, strict: true, accept: ['simulated'] },
+    expected: {
+      reportData,
+      composeHash: app.composeHash,
+      osImageHash: IMAGE,
+      ...ANYWHERE,
+      accept: ['simulated', 'unpinned-kms'],
+    },
   });
   expect([command.accepted, command.imageVouchedBy]).toEqual([verdict.accepted, verdict.imageVouchedBy]);
   return verdict;
@@ -73,7 +80,7 @@ it.each([
     const verdict = await verdictOn(honest, launches);
     expect(verdict).toMatchObject({ accepted: true, imageVouchedBy: by });
     expect(verdict.summary.split(', judged at')[0]).toBe(
-      `SIMULATED, application and operating system as expected${says}`,
+      `SIMULATED, application and operating system as expected, connection not checked${says}`,
     );
   },
 );

@@ -75,7 +75,9 @@ it.each([
     );
     expect('mrSystem' in (whole.claims['appInfo'] as object)).toBe(platform !== 'gcp-tdx');
     expect(bare).toMatchObject({ accepted: true, simulated: true, application: null, claims: { kind, ...launch } });
-    expect(bare.checks.map(({ name }) => name)).toEqual(whole.checks.map(({ name }) => name));
+    // Only the vTPM names a project.
+    const names = whole.checks.map(({ name }) => name).filter((name) => name !== 'gcp-project');
+    expect(bare.checks.map(({ name }) => name)).toEqual(names);
     for (const name of ['debug-disabled', 'page-removal-hidden'] as const)
       expect(checkOf(bare.checks, name)).toEqual(checkOf(whole.checks, name));
   },
@@ -96,7 +98,7 @@ it('refuses the answer to another challenge', async () => {
 it.each([
   [DATA, {}, 'report data', 'passed'],
   [DATA, { isReportDataFresh: true }, 'challenge', 'passed'],
-  [new Uint8Array(64), { isReportDataFresh: true }, 'challenge', 'not checked'],
+  [new Uint8Array(64), { isReportDataFresh: true }, 'challenge', 'failed'],
 ])('takes report data for fresh only if the verifier chose them (%#)', async (data, origin, name, result) => {
   const options = { ...TRUST, expected: { reportData: data.subarray(0, 8) } };
   const { verdict } = await judgeAnswer(encodeAttestation(await TDX.attest(data)), options, origin);
@@ -124,10 +126,9 @@ it('prefers a failed check to an unmet demand, and both to missing collateral', 
   const code = async (accept: string[], change = {}) =>
     (
       await verdictOn(FORMS['sev-snp'].whole, {
-        strict: true,
         accept,
         sources: WITHOUT_AMD_LISTS,
-        expected: { osImageHash, composeHash, reportData: DATA, ...change },
+        expected: { osImageHash, composeHash, reportData: DATA, platforms: ['sev-snp'], ...change },
       })
     ).refusal?.code;
   expect(await code(['unchecked-firmware', 'simulated'])).toBe('COLLATERAL_UNAVAILABLE');

@@ -1,7 +1,6 @@
 import { generateKeyPairSync } from 'node:crypto';
 import { describe, expect, it } from 'vitest';
 import {
-  ANY_TCB,
   type Expected,
   type JudgeOptions,
   judgeEvidence,
@@ -18,6 +17,7 @@ import { refusedWith } from '../../support/refused-with.js';
 import { SGX_SAMPLE } from '../../support/attestation/sample-quotes.js';
 import { certificate } from '../../support/mini-ca.js';
 import { hex, vector, vectorText } from '../../support/vectors.js';
+import { oneCheck, OTHER_DEMANDS } from '../../support/verifier/one-check.js';
 
 const { made_at: madeAt, report_data: reportData, cases } = evidenceIndex;
 const identityOf = (file: string): { readonly appId: string; readonly composeHash: string; readonly image: string } => {
@@ -30,7 +30,8 @@ const OPTIONS: JudgeOptions = {
   roots: [evidenceRoots.tdx, evidenceRoots.nitroEnclave, evidenceRoots.sevSnp.Milan ?? new Uint8Array()],
 };
 const judge = (file: string, options: Partial<JudgeOptions>): ReturnType<typeof judgeEvidence> =>
-  judgeEvidence(vector(`evidence/${file}`), { ...OPTIONS, ...options });
+  judgeEvidence(vector(`evidence/${file}`), oneCheck({ ...OPTIONS, ...options }));
+const FIRMWARE = ['SWHardeningNeeded', 'INTEL-SA-00615'];
 const OTHER = '00'.repeat(32);
 
 describe('expected values', () => {
@@ -71,10 +72,11 @@ describe('expected values', () => {
 
 it('accepts no firmware but the newest, unless told to', async () => {
   const sources = recordedSources(SGX_SAMPLE.collateral);
-  const options = { at: new Date(NOW * 1000), sources, roots: [root.der] };
+  const options = { at: new Date(NOW * 1000), sources, roots: [root.der], accept: OTHER_DEMANDS };
   const { quote } = SGX_SAMPLE;
   expect((await judgeEvidence(quote, options)).refusal?.code).toBe('TCB_STATUS_NOT_ACCEPTED');
-  expect((await judgeEvidence(quote, { ...options, tcb: ANY_TCB })).accepted).toBe(true);
+  const accept = [...OTHER_DEMANDS, ...FIRMWARE];
+  expect((await judgeEvidence(quote, { ...options, accept })).accepted).toBe(true);
 });
 
 it('has the same checks for all evidence, in the same order', async () => {
@@ -90,7 +92,7 @@ it('has the same checks for all evidence, in the same order', async () => {
 it('throws the reason where a program decides', async () => {
   const evidence = vector('evidence/nitro-debug.bin');
   await expect(verifyEvidence(evidence, OPTIONS)).rejects.toMatchObject({ name: 'AppraisalError', code: 'DEBUG_MODE' });
-  expect((await verifyEvidence(vector('evidence/nitro.bin'), OPTIONS)).accepted).toBe(true);
+  expect((await verifyEvidence(vector('evidence/nitro.bin'), oneCheck(OPTIONS))).accepted).toBe(true);
 });
 
 it.each<[string, object]>([
@@ -106,7 +108,7 @@ it.each<[string, object]>([
 it('refuses an SGX enclave where an OS image is expected', async () => {
   const options = { at: new Date(NOW * 1000), sources: recordedSources(SGX_SAMPLE.collateral), roots: [root.der] };
   const expected = { osImages: ['00'.repeat(32)] };
-  const { refusal } = await judgeEvidence(SGX_SAMPLE.quote, { ...options, tcb: ANY_TCB, expected });
+  const { refusal } = await judgeEvidence(SGX_SAMPLE.quote, { ...options, accept: FIRMWARE, expected });
   expect(refusal).toEqual(refusedWith('IMAGE_NOT_VERIFIABLE', 'an SGX enclave boots no image'));
 });
 

@@ -44,12 +44,15 @@ describe("the server's key", () => {
     await expect(verdictOn(ANSWER, { serverCertificate })).rejects.toMatchObject({ code: 'INPUT_UNREADABLE' });
   });
 
-  it.each([{ strict: true }, { composeHash: OTHER }])('is not given out with a refusal for %j', async (expected) => {
-    expect(await verdictOn(ANSWER, { serverCertificate: OWN, expected })).toMatchObject({
-      accepted: false,
-      tlsKey: null,
-    });
-  });
+  it.each([{ accept: [] }, { expected: { composeHash: OTHER } }])(
+    'is not given out with a refusal for %j',
+    async (options) => {
+      expect(await verdictOn(ANSWER, { serverCertificate: OWN, ...options })).toMatchObject({
+        accepted: false,
+        tlsKey: null,
+      });
+    },
+  );
 
   it.each([
     ['UpToDate', 'key-refused'],
@@ -115,7 +118,7 @@ it.each([
   ['no compose file is named', { osImageHash: IMAGE }, /^warning/, ['unknown-code']],
   ['another number is expected', { ...CODE, gpus: 2 }, /^failed/, []],
   ['the machine is refused', { ...CODE, composeHash: OTHER }, /^not checked: .* has 1$/, []],
-  ['a strict demand is not met', { ...CODE, strict: true }, /^passed/, []],
+  ['a demand is not met', { ...CODE, connection: true }, /^passed/, []],
 ])('the GPUs of a machine, when %s', async (_, expected, row, speakers) => {
   const verdict = await verdictOn(WITH_GPU, {
     images,

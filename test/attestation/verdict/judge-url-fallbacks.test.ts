@@ -56,5 +56,5 @@ it.each([
   [{ cause: 'CERT' }, false],
 ])('takes a failure of fetch with %j for one of the certificate: %s', async (members, isOfCertificate) => {
   const get = getWith(() => Promise.reject(Object.assign(new Error('fetch failed'), members)));
-  await expect(get(new URL(FOLDER))).rejects.toThrow(isOfCertificate ? 'fetch does not trust' : 'gives no answer');
+  await expect(get(new URL(FOLDER), 1)).rejects.toThrow(isOfCertificate ? 'fetch does not trust' : 'gives no answer');
 });

@@ -15,6 +15,7 @@ import { certificate, testKey } from '../../support/mini-ca.js';
 import { APP } from '../../support/verifier/machines.js';
 import { raCertificate } from '../../support/verifier/ra-certificate.js';
 import { rowOf, TRUST } from '../../support/verifier/verdicts.js';
+import { oneCheck } from '../../support/verifier/one-check.js';
 
 const ADDRESS = 'https://app.invalid';
 const MACHINE = machineOf(APP);
@@ -34,7 +35,7 @@ const answering =
     return response(200, { body: encodeAttestation(await MACHINE.attest(data)), ...more });
   };
 const ask = async (get: Get, options = {}, address = ADDRESS) =>
-  (await judgeUrl(address, get, { ...TRUST, ...options })).verdict;
+  (await judgeUrl(address, get, oneCheck({ ...TRUST, ...options }))).verdict;
 
 // First, because a wrong pause would make the tests below wait in real time.
 it.each([
@@ -78,9 +79,14 @@ it.each<[string, object]>([
 
 it.each([
   [/^passed: the same machine/, ADDRESS, ATTESTED],
-  [/^not checked: nothing attests/, ADDRESS, ORDINARY],
+  [/^failed: nothing attests/, ADDRESS, ORDINARY],
   [/^not checked: this client does not see/, ADDRESS, null],
-  [/^not checked: plain HTTP/, 'http://app.invalid', null],
+  [/^failed: plain HTTP/, 'http://app.invalid', null],
+  [/^failed: plain HTTP/, 'http://127.0.0.1.app.invalid', null],
+  [/^failed: plain HTTP/, 'http://app-localhost', null],
+  [/^not checked: plain HTTP on this computer/, 'http://localhost:3000', null],
+  [/^not checked: plain HTTP on this computer/, 'http://127.1', null],
+  [/^not checked: plain HTTP on this computer/, 'http://[::1]', null],
 ])('says of the connection: %s', async (row, address, seen) => {
   const verdict = await ask(answering({ certificate: seen }), {}, address);
   expect(rowOf(verdict, 'challenge')).toMatch(/^passed/);
@@ -145,7 +151,7 @@ it('with fetch, reads Retry-After and follows no redirect', async () => {
   onTestFinished(() => server.close());
   server.respond = ({ url = '' }, reply) =>
     reply.writeHead(Number(url.slice(1)), url === '/429' ? { 'retry-after': '2' } : { location: '/200' }).end();
-  const get = (status: number) => getWith(fetch)(new URL(`${server.url}/${status}`));
+  const get = (status: number) => getWith(fetch)(new URL(`${server.url}/${status}`), 1);
   expect(await get(429)).toMatchObject({ status: 429, retryAfterMs: 2000 });
   expect(await get(503)).not.toHaveProperty('retryAfterMs');
   await expect(get(302)).rejects.toMatchObject({ code: 'UNAVAILABLE', cause: expect.any(Error) });

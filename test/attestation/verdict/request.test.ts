@@ -32,14 +32,12 @@ it.each<[string, string, unknown[], unknown[]]>([
 it.each<[string, object, object]>([
   ['not both', { expected: { composeHash: A } }, { expected: { composeHash: A, composeHashes: [A] } }],
   ['not both', { expected: { challenge: A, reportData: A, gpus: 1 } }, { expected: { challenge: A, reportData: A } }],
-  ['neither true nor false', { strict: false }, { strict: 'false' }],
-  ['accept needs strict', { strict: true, accept: ['simulated'] }, { strict: false }],
-  ['at most 256', { strict: true, accept: many(256, 'simulated') }, { accept: many(257, 'simulated') }],
-  ['not a list', { strict: true, accept: ['simulated'] }, { accept: ['simulated', 1] }],
-  ['not a list', { strict: true, accept: ['simulated'] }, { accept: 'simulated' }],
-  ['never accepted', { strict: true, accept: ['OutOfDate'] }, { accept: ['Revoked'] }],
-  ['one of UpToDate', { strict: true, accept: ['INTEL-SA-01010'] }, { accept: [' INTEL-SA-01010'] }],
-  ['neither an advisory', { strict: true, accept: ['SA-1'] }, { accept: ['SA-1,'] }],
+  ['at most 256', { accept: many(256, 'simulated') }, { accept: many(257, 'simulated') }],
+  ['not a list', { accept: ['simulated'] }, { accept: ['simulated', 1] }],
+  ['not a list', { accept: ['simulated'] }, { accept: 'simulated' }],
+  ['never accepted', { accept: ['OutOfDate'] }, { accept: ['Revoked'] }],
+  ['one of UpToDate', { accept: ['INTEL-SA-01010'] }, { accept: [' INTEL-SA-01010'] }],
+  ['neither an advisory', { accept: ['SA-1'] }, { accept: ['SA-1,'] }],
   ['no number of GPUs', { expected: { gpus: 1 }, gpuTolerate: ['1'] }, { expected: {} }],
   ['index of a measurement', { expected: { gpus: 1 }, gpuTolerate: ['1', '999'] }, { gpuTolerate: ['1', '1000'] }],
   ['sevSnpTcbRequirements', { sevSnpTcbRequirements: [] }, { sevSnpTcbRequirements: [{}] }],
@@ -48,14 +46,12 @@ it.each<[string, object, object]>([
   expect(() => read({ ...right, ...change })).toThrow(usage(message));
 });
 
-it('relaxes a strict verdict by names alone', () => {
+it('relaxes a verdict by names alone', () => {
   const tcb = { ...ANY_TCB, tcbGraceSeconds: 9, insecureAllowDebug: true };
-  for (const options of [{ strict: true }, { strict: true, tcb }, { strict: false, tcb, expected: { strict: true } }])
+  for (const options of [{}, { tcb }, { strict: false, tcb, expected: { strict: false } }])
     expect(read(options).policy).toEqual(STRICT_POLICY);
   const named = { acceptedTcbStatuses: ['SWHardeningNeeded'], acceptedAdvisoryIds: ['SA-1'] };
-  expect(
-    read({ strict: true, tcb: named, accept: ['OutOfDate'], expected: { accept: ['SA-2'] } }).policy,
-  ).toMatchObject({
+  expect(read({ tcb: named, accept: ['OutOfDate'], expected: { accept: ['SA-2'] } }).policy).toMatchObject({
     acceptedTcbStatuses: ['UpToDate', 'SWHardeningNeeded', 'OutOfDate'],
     acceptedAdvisoryIds: ['SA-1', 'SA-2'],
   });

@@ -10,6 +10,7 @@ import {
 } from '../../support/attestation/gpu-machine.js';
 import { attestationOf, CHALLENGE, machineOn } from '../../support/verifier/machines.js';
 import { rowOf, TRUST } from '../../support/verifier/verdicts.js';
+import { OTHER_DEMANDS } from '../../support/verifier/one-check.js';
 
 const GPUS = testGpus(1);
 const OTHER = '01'.repeat(32);
@@ -25,7 +26,7 @@ const TOLERANT = { gpuTolerate: ['unbound'] };
 async function judge(answer: object, expected = {}, more = {}, origin: Origin = {}) {
   const sources = { ...TRUST.sources, gpus: GPUS.answers };
   const roots = [...TRUST.roots, GPUS.roots.device, GPUS.roots.reference];
-  const options = { ...TRUST, sources, roots, expected, ...more };
+  const options = { ...TRUST, sources, roots, expected, accept: OTHER_DEMANDS, ...more };
   return (await judgeAnswer(Buffer.from(JSON.stringify(answer)), options, origin)).verdict;
 }
 
@@ -55,6 +56,13 @@ describe('GPUs alone', () => {
   ])('are refused with %s, and then claim nothing', async (reason, answer, expected, more) => {
     const { refusal, claims, simulated } = await judge(answer, expected, more);
     expect([refusal?.code, claims, simulated]).toEqual([reason, {}, false]);
+  });
+
+  it('are fresh only with a challenge', async () => {
+    const accept = ['simulated', 'any-application', 'any-os-image'];
+    expect((await judge(REPORTS, FRESH, { accept })).accepted).toBe(true);
+    expect((await judge(REPORTS, FRESH, { accept, sources: TRUST.sources })).summary).toMatch(/^UNDECIDED/);
+    expect((await judge(REPORTS, {}, { accept })).refusal?.code).toBe('EXPECTATION_MISSING');
   });
 
   it('never pass for a machine', async () => {
@@ -95,11 +103,11 @@ describe('GPUs beside a quote', () => {
     expect([verdict.accepted, rowOf(verdict, 'challenge')]).toEqual([true, expect.stringMatching(/^not checked/)]);
   });
 
-  it('need a challenge of their own in a strict verdict', async () => {
+  it('need a challenge of their own', async () => {
     const { accepted, claims } = await judge(BESIDE, { gpus: 1 }, TOLERANT);
     expect(accepted).toBe(true);
     const expected = { ...code, gpus: 1, reportData: claims['reportData'] };
-    const strict = { ...TOLERANT, strict: true, accept: ['simulated'] };
+    const strict = { ...TOLERANT, accept: ['simulated'] };
     expect(rowOf(await judge(BESIDE, { ...expected, ...FRESH }, strict), 'GPUs')).toMatch(/^warning/);
     expect((await judge(BESIDE, expected, strict)).refusal?.code).toBe('EXPECTATION_MISSING');
   });

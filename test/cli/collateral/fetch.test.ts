@@ -33,6 +33,7 @@ import {
   useFixture,
 } from '../../support/cli/collateral-fixture.js';
 import { document, MADE_AT_MS, root as nitroRoot } from '../../support/attestation/mini-nitro.js';
+import { oneCheckOfCommand } from '../../support/verifier/one-check.js';
 
 useFixture();
 
@@ -246,7 +247,7 @@ describe('dstack collateral fetch --recording', () => {
       };
       expect(
         await runVerify(
-          { file: evidence, collateral: recording, at: null, roots, reportData: null, json: false },
+          oneCheckOfCommand({ file: evidence, collateral: recording, at: null, roots, reportData: null, json: false }),
           world,
         ),
       ).toBe(0);

@@ -19,6 +19,7 @@ import {
 } from '../../support/cli/collateral-fixture.js';
 import { startFakeServer } from '../../support/http-fake.js';
 import { NOW, signedCollateral } from '../../support/signed-collateral.js';
+import { ONE_CHECK } from '../../support/verifier/one-check.js';
 
 useFixture();
 const [host, neighbour] = [tdxHost(5), tdxHost(6)];
@@ -26,6 +27,7 @@ const [host, neighbour] = [tdxHost(5), tdxHost(6)];
 async function verify(quote: Uint8Array, ...source: string[]): Promise<string> {
   const { stdout } = await dstack([
     'verify',
+    ...ONE_CHECK,
     file('quote', quote),
     '--root',
     root,

@@ -12,7 +12,7 @@ import { clock, createWorkspace } from '../../support/development-kms.js';
 import { startFakeServer } from '../../support/http-fake.js';
 import { gcp } from '../../support/kms/callers.js';
 
-it('a holder trusts a KMS only in the project that they name, and is warned if they name none', async () => {
+it('a holder trusts a KMS only in the project that they name, and in none if they name none', async () => {
   const { directory } = createWorkspace();
   onTestFinished(() => rmSync(directory, { recursive: true }));
   const machine = gcp();
@@ -33,18 +33,15 @@ it('a holder trusts a KMS only in the project that they name, and is warned if t
     certificateHost: [],
     amdKds: 'http://kds.invalid',
   };
-  const warnings: string[] = [];
   const io = {
     readFile: async (path: string) => readFileSync(path),
     now: clock,
     out() {},
-    err: (line: string) => void warnings.push(line),
+    err: () => undefined,
   };
   const recipient = (more: object) => attestedRecipient(new URL(server.url), { ...trust, ...more }, io);
 
   await expect(recipient({ gcpProject: '7' })).rejects.toThrow('GCP_PROJECT_MISMATCH');
   expect(await recipient({ gcpProject: DEVELOPMENT_GCP_PROJECT })).toBe('age1');
-  expect(warnings.join()).not.toContain('--gcp-project');
-  expect(await recipient({})).toBe('age1');
-  expect(warnings.join()).toContain('--gcp-project');
+  await expect(recipient({})).rejects.toThrow(/^no share was sent: .*--gcp-project/);
 });

@@ -33,7 +33,6 @@ it('`dstack verifier --dev` trusts the development system on loopback, and stops
       compose_hash: COMPOSE_HASH,
       os_image_hash: hex(IMAGE),
       gpus: 2,
-      strict: true,
     };
     const body = JSON.stringify({ ...request, ...more });
     return (await fetch(`http://${host}:${port}/prpc/Verify`, { method: 'POST', body })).json();

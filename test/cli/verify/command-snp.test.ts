@@ -4,6 +4,7 @@ import type { SnpProduct } from '../../../src/attestation/sev-snp/product.js';
 import { hardwareId } from '../../../src/attestation/sev-snp/product.js';
 import { certify, CHIP_ID, NOW, p384, pem } from '../../support/attestation/mini-amd.js';
 import { type Machine, machine } from '../../support/attestation/snp-machine.js';
+import { oneCheckOfCommand } from '../../support/verifier/one-check.js';
 
 const LEVELS: Readonly<Record<SnpProduct, string>> = { Milan: 'blSPL=4', Genoa: 'blSPL=4', Turin: 'fmcSPL=1&blSPL=4' };
 
@@ -36,7 +37,7 @@ async function verify(files: Readonly<Record<string, Uint8Array>>, options: Part
       roots: ['root'],
       reportData: null,
       json: true,
-      ...options,
+      ...oneCheckOfCommand(options),
     },
     {
       readFile: async (name) => files[name] ?? Promise.reject(new Error('absent')),

@@ -13,6 +13,7 @@ import { certificate, testKey } from '../../support/mini-ca.js';
 import { hex, vector } from '../../support/vectors.js';
 import { listening } from '../../support/cli/doctor.js';
 import { scratch } from '../../support/native/addon.js';
+import { OTHER_DEMANDS } from '../../support/verifier/one-check.js';
 
 const GENERATED: Readonly<Record<string, Uint8Array>> = {
   'tdx.quote': TDX_SAMPLE.quote,
@@ -46,8 +47,9 @@ describe('bare evidence', () => {
     expect(await verify({ ...good, roots: [] })).toMatchObject({ exit: 1 });
   });
 
-  it('an SGX quote has its status for the reader to judge', async () => {
-    expect(await verify({ ...good, file: 'sgx.quote', collateral: 'sgx.json' })).toMatchObject({
+  it('an SGX quote passes with its status named', async () => {
+    const accept = [...OTHER_DEMANDS, 'SWHardeningNeeded', 'INTEL-SA-00615'];
+    expect(await verify({ ...good, file: 'sgx.quote', collateral: 'sgx.json', accept })).toMatchObject({
       exit: 0,
       verdict: { claims: { kind: 'sgx-quote', tcbStatus: 'SWHardeningNeeded', advisoryIds: ['INTEL-SA-00615'] } },
     });
@@ -92,6 +94,8 @@ describe('recorded evidence (evidence/index.json)', () => {
     /^(tdx|gcp)/.test(entry.file) ? [entry, { ...entry, file: entry.file.replace('.bin', '.stripped.bin') }] : [entry],
   );
   const REFUSALS: Readonly<Record<string, string>> = {
+    // It is genuine, but its vTPM is in no project.
+    'gcp-tdx': 'GCP_PROJECT_MISMATCH',
     'tdx-rtmr3-mismatch': 'RTMR3_MISMATCH',
     'tdx-report-data-mismatch': 'REPORT_DATA_MISMATCH',
     'tdx-body-bit-flipped': 'QUOTE_SIGNATURE_INVALID',
@@ -142,10 +146,11 @@ describe('recorded evidence (evidence/index.json)', () => {
         const signed = Object.keys(appInfo ?? {}).filter((name) => !unsignedClaims.includes(`appInfo.${name}`));
         expect(signed.toSorted()).toEqual(SIGNED[/^[a-z]+/.exec(file)?.[0] ?? '']);
       }
-      const code = expected === 'accepted' ? null : REFUSALS[file.replace('.stripped', '').replace('.bin', '')];
+      const code = REFUSALS[file.replace('.stripped', '').replace('.bin', '')] ?? null;
+      expect(code === null || code === REFUSALS['gcp-tdx']).toBe(expected === 'accepted');
       expect({ exit, accepted: verdict.accepted, code: verdict.code }).toEqual({
-        exit: expected === 'accepted' ? 0 : 1,
-        accepted: expected === 'accepted',
+        exit: code === null ? 0 : 1,
+        accepted: code === null,
         code,
       });
     },
@@ -221,7 +226,7 @@ describe('the command itself', () => {
     const accepted = await verify({ ...good, json: false });
     expect([accepted.exit, accepted.out[0]]).toEqual([
       0,
-      'SIMULATED, application not checked, operating system not checked, challenge not checked, judged at 2027-01-15T08:00:00Z and not now',
+      'SIMULATED, application not checked, operating system not checked, challenge not checked, connection not checked, judged at 2027-01-15T08:00:00Z and not now',
     ]);
     expect(accepted.out).toContain('  passed       firmware          up to date');
     const late = await verify({ ...good, at: String(NOW + 60 * 86_400), json: false });

@@ -10,7 +10,6 @@ import { collateralWith, type VerifiableMachine } from '../../support/cli/machin
 import { type Options, rootOf, startRegistered } from '../../support/cli/registered-machine.js';
 import { onSocket } from '../../support/running-agent.js';
 
-const STRICT: Options = { strict: true, accept: ['simulated'] };
 const ACCEPTED =
   /^0 SIMULATED, application, operating system and KMS as expected.*; the contract was read just now, at block \d+ of chain 31337$/;
 const refused = (code: string, reason = ''): RegExp => new RegExp(`^1 REFUSED ${code}: .*${reason}`);
@@ -29,7 +28,6 @@ async function proxyUrl(behaviour: Behaviour): Promise<string> {
 
 it.for(['epochs', 'old'] as const)('accepts only what contracts of the kind %s list now', async (generation) => {
   const { outcome, chain, kms, appId, version, image } = await startRegistered({ generation });
-  expect(await outcome(STRICT)).toMatch(ACCEPTED);
   expect(await outcome()).toMatch(ACCEPTED);
 
   await chain.send(appId, 'setAllowAnyDevice(bool)', false);
@@ -37,18 +35,17 @@ it.for(['epochs', 'old'] as const)('accepts only what contracts of the kind %s l
 
   if (generation === 'old') await chain.send(kms, 'removeOsImageHash(bytes32)', image);
   else await chain.send(kms, 'removeOsImageHashAtEpochs(uint256,uint256,bytes32)', 0n, 0n, image);
-  expect(await outcome(STRICT)).toMatch(refused('IMAGE_NOT_REGISTERED'));
+  expect(await outcome()).toMatch(refused('IMAGE_NOT_REGISTERED'));
 
   if (generation === 'old') await chain.send(appId, 'removeComposeHash(bytes32)', version);
   else await chain.send(appId, 'removeComposeHashAtEpoch(uint256,bytes32)', 0n, version);
-  for (const options of [STRICT, {}])
-    expect(await outcome(options)).toMatch(refused('VERSION_NOT_REGISTERED', version.slice(2)));
+  expect(await outcome()).toMatch(refused('VERSION_NOT_REGISTERED', version.slice(2)));
 });
 
 it('is a further demand beside other expectations, and asks only about the application that was named', async () => {
   const { outcome, machine, chain, kms, appId, version, run } = await startRegistered();
   const own = { compose: machine.composeFile, osImage: machine.osImage };
-  expect(await outcome({ ...STRICT, ...own })).toMatch(ACCEPTED);
+  expect(await outcome(own)).toMatch(ACCEPTED);
   expect(await outcome({ compose: saved(machine, 'other.json', '{}') })).toMatch(refused('COMPOSE_HASH_MISMATCH'));
   const expecting = (content: object): string =>
     saved(
@@ -65,7 +62,7 @@ it('is a further demand beside other expectations, and asks only about the appli
   expect(await outcome({ contract: empty })).toMatch(refused('APP_NOT_REGISTERED'));
 
   await chain.send(appId, 'advanceAppEpoch(uint256)', 0n);
-  const { lines } = await run({ ...STRICT, ...own });
+  const { lines } = await run(own);
   expect(lines[0]).toMatch(/^REFUSED VERSION_NOT_REGISTERED/);
   expect(lines).toContainEqual(expect.stringMatching(/^ +failed +application/));
 });
@@ -91,7 +88,7 @@ it('accepts only the current root', async () => {
   await register(1);
   expect(await outcome()).toMatch(ofRoot('has not activated'));
   await activateRoot(node, 1);
-  expect(await outcome(STRICT)).toMatch(ACCEPTED);
+  expect(await outcome()).toMatch(ACCEPTED);
   await chain.rpc('anvil_mine', 70);
   await register(2);
   await activateRoot(node, 2);
@@ -139,24 +136,24 @@ it('waits for a slow endpoint, so that a stuck one hides no revocation', async (
 
 it("follows the rules of the application's contract on firmware, platforms and tickets", async () => {
   const { outcome, chain, appId, machine } = await startRegistered();
-  const outdated = { collateral: collateralWith(machine, 'OutOfDate', []) };
+  const outdated = { collateral: collateralWith(machine, 'OutOfDate', []), accept: ['simulated', 'OutOfDate'] };
   expect(await outcome(outdated)).toMatch(/^0 .*firmware OutOfDate/);
   await chain.send(appId, 'setRequireTcbUpToDate(bool)', true);
   expect(await outcome(outdated)).toMatch(refused('TCB_STATUS_NOT_ACCEPTED', 'contract requires'));
   await chain.send(appId, 'setAllowAnyTeeVariant(bool)', false);
-  expect(await outcome(STRICT)).toMatch(refused('CONTRACT_REFUSED', 'says "TEE variant not allowed"'));
+  expect(await outcome()).toMatch(refused('CONTRACT_REFUSED', 'says "TEE variant not allowed"'));
   await chain.send(appId, 'setRequireLaunchTicket(bool)', true);
   expect(await outcome()).toMatch(refused('CONTRACT_REFUSED', 'launch ticket, which a visitor does not have'));
 });
 
 it('takes the image of an enclave for its version, and claims nothing about its KMS', async () => {
   const { outcome, chain, kms, appId, image } = await startRegistered({ platform: 'nitro' });
-  expect(await outcome(STRICT)).toMatch(/^0 SIMULATED, application and operating system as expected, KMS not checked/);
+  expect(await outcome()).toMatch(/^0 SIMULATED, application and operating system as expected, KMS not checked/);
   const other = filled(0xa2, 20);
   await chain.placeApp(kms, other, filled(1));
   expect(await outcome({ appId: other })).toMatch(refused('VERSION_NOT_REGISTERED'));
   await chain.send(appId, 'removeComposeHashAtEpoch(uint256,bytes32)', 0n, image);
-  expect(await outcome(STRICT)).toMatch(refused('VERSION_NOT_REGISTERED'));
+  expect(await outcome()).toMatch(refused('VERSION_NOT_REGISTERED'));
 });
 
 it.for(['gcp-tdx', 'nitro-tpm'] as const)(
@@ -180,9 +177,9 @@ it('reads the chain now, also for saved evidence that is judged at another time'
   const { json } = await onSocket(machine.agent, '/Attest', { report_data: '01' });
   const file = saved(machine, 'attest.json', JSON.stringify(json));
   // By that time the head would be too old.
-  const then = { file, at: String(Math.floor(Date.now() / 1000) + 3600) };
+  const then = { file, accept: ['simulated', 'recording'], at: String(Math.floor(Date.now() / 1000) + 3600) };
   expect(await outcome(then)).toMatch(
-    /^0 .*challenge not checked, judged at .* and not now; the contract was read just now/,
+    /^0 .*challenge not checked, connection not checked, judged at .* and not now; the contract was read just now/,
   );
   await chain.send(appId, 'removeComposeHashAtEpoch(uint256,bytes32)', 0n, version);
   expect(await outcome(then)).toMatch(refused('VERSION_NOT_REGISTERED'));
@@ -206,7 +203,7 @@ it('is undecided while the chain is unreachable, stale or disputed, and shows no
     [[quoting], 'no quorum'],
   ] as const;
   for (const [rpcUrl, reason] of cases) {
-    const { status, lines } = await run({ ...STRICT, rpcUrl });
+    const { status, lines } = await run({ rpcUrl });
     expect(`${status} ${lines[0]}`).toMatch(new RegExp(`^3 UNDECIDED CHAIN_UNAVAILABLE: .*${reason}`));
     expect(lines.join('\n')).not.toMatch(new RegExp(`${ACCESS_KEY}|was read`));
   }

@@ -7,6 +7,7 @@ import { imageWith } from '../../support/images/image-variants.js';
 import { tdxLiteGuest } from '../../support/images/small-image-guests.js';
 import { archiveOf, hashOf, serveArchive, SMALL_IMAGE, temporaryFolder } from '../../support/images/small-image.js';
 import { attestationOf, legacyMachine } from '../../support/verifier/machines.js';
+import { OTHER_DEMANDS } from '../../support/verifier/one-check.js';
 
 const IMAGE = imageWith({ is_dev: true });
 
@@ -19,7 +20,9 @@ it.each([
   writeFileSync(file, await attestationOf(machine()));
   const trust = { roots: [join(directory, 'tdx-root.pem')], collateral: join(directory, 'collateral.json') };
   const firstLine = (options: object) =>
-    verify({ trust }, file, options).then(({ status, lines }) => `${status} ${lines[0]}`);
+    verify({ trust }, file, { accept: [...OTHER_DEMANDS, 'development-image'], ...options }).then(
+      ({ status, lines }) => `${status} ${lines[0]}`,
+    );
   const server = await serveArchive(archiveOf(IMAGE));
   const byHash = { osImage: hashOf(IMAGE), imageUrl: `${server.url}/{OS_IMAGE_HASH}` };
   for (const options of [{ osImage: temporaryFolder(IMAGE) }, byHash])

@@ -38,7 +38,7 @@ describe.each(PLATFORMS)('evidence of %s', (platform) => {
         ? '0 SIMULATED, application and operating system as expected'
         : '0 SIMULATED, application as expected, operating system not checked';
     const summaryOf = (name: string) =>
-      `${verdict}${UNCHECKED[platform]}, challenge not checked${name === 'a DER certificate' ? ', certificate not checked' : ''}`;
+      `${verdict}${UNCHECKED[platform]}, challenge not checked${name === 'a DER certificate' ? ', certificate not checked' : ''}, connection not checked`;
     expect(verdicts).toEqual(Object.fromEntries([...forms.keys()].map((name) => [name, summaryOf(name)])));
   });
 
@@ -52,14 +52,6 @@ describe.each(PLATFORMS)('evidence of %s', (platform) => {
       expect({ status, says: lines.join('\n') }).toEqual({ status: 1, says: expect.stringContaining(code) });
       expect(lines.join('\n')).not.toContain(json ? '"accepted":true' : 'true');
     }
-  });
-
-  it('gets the advice to name a platform if it rests on a vTPM, and none is expected', async () => {
-    const machine = await startMachine(platform);
-    const expected = { ...expectedOf(machine, platform), osImage: machine.osImage };
-    const isAdvised = async (more: object): Promise<boolean> =>
-      (await verify(machine, machine.url, { ...expected, ...more })).lines.join().includes('No platform was expected');
-    expect([await isAdvised({}), await isAdvised({ platform: [platform] })]).toEqual([platform in BASIS, false]);
   });
 
   it('at a URL, answers a challenge, and its TLS key is attested', async () => {

@@ -9,8 +9,10 @@ import { hex } from '../../../src/lib/encoding/hex.js';
 import { verifyUrl } from '../../../src/verifier/library.js';
 import { libraryOptions, startMachine, type VerifiableMachine, verify } from '../../support/cli/machines.js';
 import { call } from '../../support/running-agent.js';
-import { attestList, NOT_FOUND, publish, serveIngress } from '../../support/verifier/ingress.js';
+import { addAttestation, attestList, NOT_FOUND, publish, serveIngress } from '../../support/verifier/ingress.js';
 import { identityOf, type Reply, statementOf } from '../../support/verifier/sites.js';
+import { ANYWHERE } from '../../support/verifier/one-check.js';
+import { findIngress } from '../../../src/attestation/verdict/ingress.js';
 
 const [OWN, OTHER, PROXY] = [identityOf('site'), identityOf('other domain'), identityOf('proxy')];
 const FILE = 'cert-app.example.com.pem';
@@ -21,40 +23,40 @@ const [PUBLISHED, NOT_LISTED] = [
 const BOTH = ['certificate-key', 'ingress'];
 
 const sha256 = (data: string | Uint8Array): string => createHash('sha256').update(data).digest('hex');
-const strictly = (machine: VerifiableMachine, ...accept: string[]) => ({
-  strict: true,
+const expecting = (machine: VerifiableMachine, ...accept: string[]) => ({
   accept: ['simulated', ...accept],
   compose: machine.composeFile,
   osImage: machine.osImage,
+  platform: ANYWHERE.platforms,
+  gcpProject: ANYWHERE.gcpProjects,
 });
 const answering = (machine: VerifiableMachine) => (challenge: string) =>
   new DstackClient(machine.agent.directory.dstackSock).answerChallenge(challenge);
 
 async function outcome(machine: VerifiableMachine, url: string, options: Partial<VerifyCommandOptions> = {}) {
   const { accepted, code, checks } = JSON.parse(
-    (await verify(machine, url, { ...options, json: true })).lines.join(''),
+    (await verify(machine, url, { ...expecting(machine, ...BOTH), ...options, json: true })).lines.join(''),
   );
   return [accepted ? 'accepted' : code, checks.find(({ name }: { name: string }) => name === 'connection')?.value];
 }
 
-it('says what the files prove, and a strict verdict needs both names', async () => {
+it('says what the files prove, and a verdict needs both names', async () => {
   const machine = await startMachine('tdx');
   const { url } = await serveIngress(OWN, await publish(machine, { [FILE]: OWN }));
-  const { status, lines } = await verify(machine, url);
+  const { status, lines } = await verify(machine, url, expecting(machine, ...BOTH));
   expect([status, lines[0]]).toEqual([0, expect.stringMatching(/files of dstack-ingress.*challenge not checked/)]);
   expect(lines.join('\n')).toMatch(/not checked +challenge .*made earlier[^]*warning +connection .*can forge that/);
-  expect(lines.join('\n')).not.toContain('sha256//');
-  expect((await verify(machine, url, strictly(machine))).lines.at(-1)).toContain(`--accept ${BOTH.join()}.`);
+  expect((await verify(machine, url, expecting(machine))).lines.at(-1)).toContain(`--accept ${BOTH.join()}.`);
   for (const [options, code] of [
-    [strictly(machine, 'ingress'), 'EXPECTATION_MISSING'],
-    [strictly(machine, 'certificate-key', 'forwarded'), 'CONNECTION_NOT_ATTESTED'],
-    [{ connection: true }, 'CONNECTION_NOT_ATTESTED'],
-    [{ ...strictly(machine, ...BOTH), connection: true }, 'accepted'],
+    [expecting(machine, 'ingress'), 'EXPECTATION_MISSING'],
+    [expecting(machine, 'certificate-key', 'forwarded'), 'CONNECTION_NOT_ATTESTED'],
+    [expecting(machine, ...BOTH), 'accepted'],
+    [{ ...expecting(machine, ...BOTH), connection: true }, 'accepted'],
   ] as const)
     expect(await outcome(machine, url, options)).toEqual([code, 'key-of-ingress']);
 
   const expected = { composeHash: sha256(readFileSync(machine.composeFile)), osImageHash: machine.osImage };
-  const options = { ...libraryOptions(machine), strict: true, accept: ['simulated', ...BOTH] };
+  const options = { ...libraryOptions(machine), accept: ['simulated', ...BOTH] };
   expect((await verifyUrl(url, expected, options)).tlsKey?.spki).toBe(hex(OWN.spki));
   await expect(verifyUrl(url, { ...expected, composeHash: sha256('') }, options)).rejects.toMatchObject({
     code: 'COMPOSE_HASH_MISMATCH',
@@ -85,13 +87,13 @@ it("reads the first versions' folder, and finds a wildcard among many domains", 
     { ...early, 'cert-*.0.0.1.pem': OWN },
   ]) {
     const { url, requests } = await serveIngress(OWN, await publish(machine, files));
-    expect([await outcome(machine, url), requests.length]).toEqual([PUBLISHED, 4]);
+    expect([await outcome(machine, url), requests.length]).toEqual([PUBLISHED, 5]);
   }
   const { url, requests } = await serveIngress(OWN, await publish(machine, many));
-  expect([await outcome(machine, url), requests.length]).toEqual([NOT_LISTED, 7]);
+  expect([await outcome(machine, url), requests.length]).toEqual([NOT_LISTED, 8]);
 });
 
-it('refuses each broken link from the quote to the key, also without strict', async () => {
+it('refuses each broken link from the quote to the key', async () => {
   const machine = await startMachine('tdx');
   const changed = async (change: (at: (name: string) => string) => unknown, files = { [FILE]: { cert: OWN.cert } }) => {
     const folder = await publish(machine, files);
@@ -147,14 +149,14 @@ it.each(['tdx', 'gcp-tdx'] as const)('on %s, fresh evidence of the same machine 
   const [machine, other] = [await startMachine(platform), await startMachine(platform, {}, 0, { name: 'other' })];
   const folder = await publish(machine, { [FILE]: OWN });
   const { url, requests } = await serveIngress(OWN, folder, answering(machine));
-  expect([await outcome(machine, url, strictly(machine)), requests.length]).toEqual([
+  expect([await outcome(machine, url, expecting(machine, 'forwarded')), requests.length]).toEqual([
     ['accepted', 'key-not-attested'],
     1,
   ]);
-  const demanded = { ...strictly(machine, 'ingress'), connection: true };
+  const demanded = expecting(machine, 'ingress');
   const refused = (found: string) => ['CONNECTION_NOT_ATTESTED', found];
   expect(await outcome(machine, url, demanded)).toEqual(PUBLISHED);
-  expect(await outcome(machine, url, { ...strictly(machine), connection: true })).toEqual(refused('key-of-ingress'));
+  expect(await outcome(machine, url, expecting(machine))).toEqual(refused('key-of-ingress'));
 
   const ofProxy = async (files: string, application = answering(machine) as (challenge: string) => Promise<object>) =>
     outcome(machine, (await serveIngress(PROXY, files, application)).url, demanded);
@@ -168,9 +170,46 @@ it.each(['tdx', 'gcp-tdx'] as const)('on %s, fresh evidence of the same machine 
   expect(await ofProxy(forged, (challenge) => statementOf(machine, challenge, [OWN]))).toEqual(NOT_LISTED);
 });
 
-it("on GCP, the files alone lack the vTPM's quote, so no image passes", async () => {
+it("on GCP, the files of an older ingress lack the vTPM's quote, so no image passes", async () => {
   const machine = await startMachine('gcp-tdx');
   const { url } = await serveIngress(OWN, await publish(machine, { [FILE]: OWN }), () => NOT_FOUND);
-  const { status, lines } = await verify(machine, url, strictly(machine, ...BOTH));
+  const { status, lines } = await verify(machine, url, expecting(machine, ...BOTH));
   expect([status, lines[0]]).toEqual([1, expect.stringContaining('vTPM')]);
+});
+
+it.each(['tdx', 'gcp-tdx', 'sev-snp'] as const)('on %s, prefers attestation.json', async (platform) => {
+  const machine = await startMachine(platform);
+  const folder = await publish(machine, { [FILE]: OWN });
+  await addAttestation(machine, folder);
+  if (platform === 'sev-snp') rmSync(join(folder, 'quote.json'));
+  const accepting = (...names: string[]) => expecting(machine, 'unchecked-firmware', ...names);
+  const [alone, fresh] = [await serveIngress(OWN, folder), await serveIngress(OWN, folder, answering(machine))];
+  expect(await outcome(machine, alone.url, accepting(...BOTH))).toEqual(PUBLISHED);
+  expect(await outcome(machine, fresh.url, accepting('ingress'))).toEqual(PUBLISHED);
+  expect([...alone.requests, ...fresh.requests].map(({ target }) => target)).not.toContain('/evidences/quote.json');
+  expect(await outcome(machine, (await serveIngress(PROXY, folder)).url, accepting(...BOTH))).toEqual(NOT_LISTED);
+  appendFileSync(join(folder, 'sha256sum.txt'), `${sha256(PROXY.cert)}  cert-proxy.pem\n`);
+  expect(await outcome(machine, alone.url, accepting(...BOTH))).toEqual(['REPORT_DATA_MISMATCH', undefined]);
+});
+
+it('reads quote.json where attestation.json has no evidence', async () => {
+  const machine = await startMachine('tdx');
+  const folder = await publish(machine, { [FILE]: OWN });
+  writeFileSync(join(folder, 'attestation.json'), '{"error":"Service not found"}');
+  expect(await outcome(machine, (await serveIngress(OWN, folder)).url)).toEqual(PUBLISHED);
+});
+
+it('reads no more of a list or a certificate than either may have', async () => {
+  const machine = await startMachine('tdx');
+  const folder = await publish(machine, { [FILE]: { cert: OWN.cert.padEnd(65_537, '\n') } });
+  const { url } = await serveIngress(OWN, folder);
+  const ask = () => verifyUrl(url, { osImageHash: machine.osImage }, libraryOptions(machine));
+  await expect(ask()).rejects.toThrow(/65536 bytes/);
+
+  const limits: Record<string, number> = {};
+  await findIngress(new URL(`${url}/evidences/`), async ({ pathname }, maxBytes) => {
+    limits[pathname] = maxBytes;
+    return { status: 404, body: new Uint8Array(), certificate: null };
+  });
+  expect(limits).toEqual({ '/evidences/sha256sum.txt': 65_536 });
 });

@@ -21,6 +21,7 @@ import {
   temporaryFolder,
 } from '../../support/images/small-image.js';
 import { vector } from '../../support/vectors.js';
+import { oneCheckOfCommand } from '../../support/verifier/one-check.js';
 
 const HASH = hashOf(SMALL_IMAGE);
 const { directory } = createWorkspace();
@@ -46,7 +47,7 @@ async function verify(options: Partial<VerifyCommandOptions>): Promise<readonly 
       roots: Object.values(DEVELOPMENT_ROOT_FILES).map((file) => join(directory, file)),
       reportData: null,
       json: false,
-      ...options,
+      ...oneCheckOfCommand(options),
     },
     {
       readFile: async (name) => (name === 'evidence' ? evidence : readFileSync(name)),

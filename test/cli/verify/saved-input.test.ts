@@ -18,6 +18,7 @@ import {
   testGpus,
 } from '../../support/attestation/gpu-machine.js';
 import { clock, IMAGE, SEED } from '../../support/development-kms.js';
+import { OTHER_DEMANDS } from '../../support/verifier/one-check.js';
 
 const gpus = testGpus(2);
 const record = bootRecordOf(gpus);
@@ -55,7 +56,7 @@ async function verify(evidence: unknown, options: Partial<VerifyCommandOptions> 
     roots: ['tdx', 'device', 'reference'],
   };
   const status = await runVerify(
-    { ...given, at: null, reportData: null, json: false, ...options },
+    { ...given, at: null, reportData: null, json: false, accept: OTHER_DEMANDS, ...options },
     { readFile, now: clock, out: say, err: say },
   );
   return `${status} ${lines.join('\n')}`;
@@ -76,7 +77,7 @@ describe('the answer of an application', () => {
     ['in binary, saved by curl -i', Buffer.concat([Buffer.from('HTTP/2 200\r\n\r\n'), encodeAttestation(attestation)])],
   ])('is read %s', async (_, answer) => {
     expect(await verify(answer)).toMatch(
-      /^0 SIMULATED, application as expected, operating system not checked, GPUs not checked, challenge not checked\n/,
+      /^0 SIMULATED, application as expected, operating system not checked, GPUs not checked, challenge not checked, connection not checked\n/,
     );
   });
 
@@ -176,7 +177,9 @@ describe('GPUs that no machine vouches for', () => {
       /^0 [^]*passed +challenge/,
     );
     expect(await verify(answer, asked)).toMatch(/^0 .*challenge not checked/);
-    expect(await verify(answer, { ...asked, strict: true })).toMatch(/^1 REFUSED EXPECTATION_MISSING: .*no challenge/);
+    expect(await verify(answer, { ...asked, accept: ['simulated'] })).toMatch(
+      /^1 REFUSED EXPECTATION_MISSING: .*no challenge/,
+    );
     const named = {
       attestation: hex(encodeAttestation(await machine.attest(new Uint8Array(64).fill(7, 0, 1)))),
       nvidia_payload: payload,
@@ -185,7 +188,7 @@ describe('GPUs that no machine vouches for', () => {
     expect(await verify(answer, { ...asked, reportData: '01' })).toMatch(
       /^1 REFUSED REPORT_DATA_MISMATCH: report data are not the expected/,
     );
-    expect(await verify(named, { ...tolerated, reportData: '07', strict: true })).toMatch(
+    expect(await verify(named, { ...tolerated, reportData: '07', accept: ['simulated'] })).toMatch(
       /^1 REFUSED EXPECTATION_MISSING: the GPUs answer no challenge/,
     );
   });

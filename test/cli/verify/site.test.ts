@@ -16,7 +16,6 @@ import { startTestVerifier } from '../../support/verifier/running-verifier.js';
 import { identityOf, serveTls, siteChallenge, statementOf } from '../../support/verifier/sites.js';
 
 const [OWN, RENEWED, PROXY] = [identityOf('site'), identityOf('renewed'), identityOf('proxy')];
-const DEMANDED = { connection: true };
 
 const clientOf = ({ agent }: VerifiableMachine) => new DstackClient(agent.directory.dstackSock);
 const siteOf = (machine: VerifiableMachine) => serveTls(OWN, (challenge) => statementOf(machine, challenge, [OWN]));
@@ -31,8 +30,7 @@ const fromAgent = (machine: VerifiableMachine, challenge: string) =>
     },
     { timeout: 20_000 },
   );
-const strictly = (machine: VerifiableMachine, ...accept: string[]) => ({
-  strict: true,
+const expecting = (machine: VerifiableMachine, ...accept: string[]) => ({
   accept: ['simulated', ...accept],
   compose: machine.composeFile,
   osImage: machine.osImage,
@@ -49,7 +47,7 @@ async function outcome(machine: VerifiableMachine, url: string, options: Partial
 it.each(PLATFORMS)('on %s, a listed key passes, after one request', async (platform) => {
   const machine = await startMachine(platform);
   const site = await serveTls(OWN, (challenge) => statementOf(machine, challenge, [RENEWED, OWN]));
-  const { status, lines } = await verify(machine, site.url, DEMANDED);
+  const { status, lines } = await verify(machine, site.url);
   expect([status, site.requests.length]).toEqual([0, 1]);
   expect(lines.join('\n')).toMatch(/passed +challenge[^]*passed +connection +the machine names its TLS key/);
 });
@@ -59,23 +57,24 @@ it('verifyUrl gives the key of the very connection, and resumes no session', asy
   const site = await siteOf(machine);
   const composeHash = createHash('sha256').update(readFileSync(machine.composeFile)).digest();
   const expected = { composeHash, osImageHash: machine.osImage, connection: true };
-  const ask = () => verifyUrl(site.url, expected, { ...libraryOptions(machine), strict: true, accept: ['simulated'] });
+  const ask = () => verifyUrl(site.url, expected, { ...libraryOptions(machine), accept: ['simulated'] });
   expect((await ask()).tlsKey).toEqual({ spki: hex(OWN.spki), pin: `sha256//${OWN.keyHash.toString('base64')}` });
   site.use(PROXY);
   await expect(ask()).rejects.toMatchObject({ code: 'CONNECTION_NOT_ATTESTED' });
   expect(site.requests.map(({ isResumed }) => isResumed)).toEqual([false, false]);
 });
 
-it('a proxy that forwards to the site is a warning, which only a name accepts', async () => {
+it('a proxy that forwards to the site is accepted only by name', async () => {
   const machine = await startMachine('tdx');
   const site = await siteOf(machine);
   const { url } = await serveTls(PROXY, (_, asked) => from(site.url, asked));
   const refused = ['CONNECTION_NOT_ATTESTED', 'key-not-listed'];
-  expect((await verify(machine, url)).lines[0]).toContain('the TLS key is not one that the machine names');
-  expect(await outcome(machine, url, DEMANDED)).toEqual(refused);
-  expect(await outcome(machine, url, strictly(machine))).toEqual(refused);
-  expect(await outcome(machine, url, strictly(machine, 'forwarded'))).toEqual(['accepted', 'key-not-listed']);
-  expect(await outcome(machine, url, { ...strictly(machine, 'forwarded'), ...DEMANDED })).toEqual(refused);
+  expect((await verify(machine, url, expecting(machine, 'forwarded'))).lines[0]).toContain(
+    'the TLS key is not one that the machine names',
+  );
+  expect(await outcome(machine, url, expecting(machine))).toEqual(refused);
+  expect(await outcome(machine, url, expecting(machine, 'forwarded'))).toEqual(['accepted', 'key-not-listed']);
+  expect(await outcome(machine, url, { ...expecting(machine, 'forwarded'), connection: true })).toEqual(refused);
 });
 
 it('a proxy gains nothing from a response that names no key', async () => {
@@ -91,11 +90,11 @@ it('a proxy gains nothing from a response that names no key', async () => {
     (_: string, asked: URL) => stripped(both.url, asked),
   ]) {
     const { url } = await serveTls(PROXY, answer);
-    expect(await outcome(machine, url, DEMANDED)).toEqual(['CONNECTION_NOT_ATTESTED', 'key-not-attested']);
-    expect(await outcome(machine, url, strictly(machine))).toEqual(['accepted', 'key-not-attested']);
+    expect(await outcome(machine, url)).toEqual(['CONNECTION_NOT_ATTESTED', 'key-not-attested']);
+    expect(await outcome(machine, url, expecting(machine, 'forwarded'))).toEqual(['accepted', 'key-not-attested']);
   }
   const { url } = await serveTls(PROXY, (_, asked) => stripped(site.url, asked));
-  expect(await outcome(machine, url, DEMANDED)).toEqual(['REPORT_DATA_MISMATCH', undefined]);
+  expect(await outcome(machine, url)).toEqual(['REPORT_DATA_MISMATCH', undefined]);
 });
 
 it('a changed, misdirected or recorded statement is refused, and not asked for again', async () => {
@@ -136,7 +135,7 @@ it('a key that a stranger has had attested as a challenge is refused', async () 
       const site = { keys: [hex(PROXY.keyHash)], size: 1, index: 0, path: [] };
       return { ...(await endpoint(hex(digest) + hex(root))), site };
     });
-    expect(await outcome(machine, url, DEMANDED)).toEqual(['REPORT_DATA_MISMATCH', undefined]);
+    expect(await outcome(machine, url)).toEqual(['REPORT_DATA_MISMATCH', undefined]);
   }
 });
 
@@ -150,7 +149,7 @@ it('a certificate with evidence passes, whatever the list has', async () => {
   const identity = { key: String(json['key']), cert: (json['certificate_chain'] as string[]).join('\n') };
   for (const named of [[], [OWN]]) {
     const { url } = await serveTls(identity, (challenge) => statementOf(machine, challenge, named));
-    expect(await outcome(machine, url, DEMANDED)).toEqual(['accepted', 'same-machine']);
+    expect(await outcome(machine, url)).toEqual(['accepted', 'same-machine']);
   }
 });
 
@@ -169,7 +168,7 @@ it('a site without the statement is asked a second time only if it needs 32 byte
     [onlyEvidence, [40, 32]],
   ] as const) {
     const { url, requests } = await serveTls(OWN, answer);
-    expect(await outcome(machine, url, strictly(machine))).toEqual(['accepted', 'key-not-attested']);
+    expect(await outcome(machine, url, expecting(machine, 'forwarded'))).toEqual(['accepted', 'key-not-attested']);
     expect(requests.map(({ challenge }) => challenge.length / 2)).toEqual(lengths);
   }
 });
@@ -184,9 +183,12 @@ it('with GPUs, a second request gets the statement, which must be of the same ma
     serveTls(OWN, (challenge, asked) =>
       asked.searchParams.has('gpus') ? withGpus(challenge) : statementOf(stating, challengeOf(challenge), named),
     );
-  const judged = async ({ url }: { url: string }) => outcome(machine, url, { gpus: '1', ...DEMANDED });
+  const judged = async ({ url }: { url: string }) => outcome(machine, url, { gpus: '1' });
   const site = await serve(machine);
-  expect(await outcome(machine, site.url, { gpus: '1' })).toEqual(['accepted', 'key-not-attested']);
+  expect(await outcome(machine, site.url, { ...expecting(machine, 'forwarded'), gpus: '1' })).toEqual([
+    'accepted',
+    'key-not-attested',
+  ]);
   expect(await judged(site)).toEqual(['accepted', 'same-machine']);
   expect(site.requests.map(({ challenge }) => challenge.length / 2)).toEqual([32, 32, 40]);
   for (const [refused, found] of [
@@ -219,6 +221,7 @@ it('the library and the service take a saved statement with the certificate of i
     clock,
     roots: developmentRoots(Buffer.from(SEED, 'hex')),
     collateral: readFileSync(machine.trust.collateral ?? '', 'utf8'),
+    measurements: JSON.parse(readFileSync(machine.trust.knownMeasurements ?? '', 'utf8')),
   });
   for (const [{ cert: serverCertificate }, asked, code] of [
     [OWN, { challenge }, ''],
@@ -226,9 +229,10 @@ it('the library and the service take a saved statement with the certificate of i
     [OWN, { challenge: siteChallenge() }, 'REPORT_DATA_MISMATCH'],
     [OWN, {}, 'CONNECTION_NOT_ATTESTED'],
   ] as const) {
-    const expected = { ...asked, connection: true };
-    const judged = await judgeEvidence(evidence, { ...libraryOptions(machine), expected, serverCertificate });
-    const served = await client.verify({ evidence, ...expected, serverCertificate });
+    const expected = { ...asked, osImageHash: machine.osImage };
+    const accept = ['simulated', 'recording', 'any-application'];
+    const judged = await judgeEvidence(evidence, { ...libraryOptions(machine), expected, accept, serverCertificate });
+    const served = await client.verify({ evidence, ...expected, accept, serverCertificate });
     const key = code === '' ? hex(OWN.spki) : undefined;
     expect([judged.refusal?.code ?? '', judged.tlsKey?.spki]).toEqual([code, key]);
     expect([served.code, served.tlsKey?.spki]).toEqual([code, key]);
@@ -243,5 +247,5 @@ it('a saved statement is fresh only for its own challenge', async () => {
   expect(await text({ challenge })).toMatch(/passed +challenge/);
   expect(await text({ challenge: siteChallenge() })).toMatch(/^REFUSED REPORT_DATA_MISMATCH.*the proof in "site"/);
   expect(await text({})).toMatch(/^SIMULATED.*challenge not checked/);
-  expect(await text(strictly(machine))).toMatch(/^REFUSED EXPECTATION_MISSING/);
+  expect(await text(expecting(machine))).toMatch(/^REFUSED EXPECTATION_MISSING/);
 });

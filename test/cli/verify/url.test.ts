@@ -13,7 +13,7 @@ import { createRootedKms } from '../../support/kms/first-root.js';
 const rowOf = (lines: readonly string[], name: string): string =>
   lines.find((line) => line.includes(`  ${name}  `)) ?? '';
 
-it('over plain HTTP the connection counts as not checked, in the headline too', async () => {
+it('over plain HTTP on loopback the connection counts as not checked, in the headline too', async () => {
   const machine = await startMachine('tdx', { tls: 'off' });
   const { status, lines } = await verify(machine, machine.url, { compose: machine.composeFile });
   expect({ status, headline: lines[0], connection: rowOf(lines, 'connection') }).toEqual({

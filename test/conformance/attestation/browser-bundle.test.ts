@@ -1,5 +1,6 @@
 import { testBundledVerifier } from '../../support/attestation/bundle-tests.js';
 import { capture, captureText } from '../../support/conformance.js';
+import { OTHER_DEMANDS } from '../../support/verifier/one-check.js';
 
 /** Real hardware: file, collateral, and unix time. */
 const HARDWARE: readonly (readonly [string, string | null, number])[] = [
@@ -20,6 +21,7 @@ testBundledVerifier(
     collateral: collateral === null ? null : captureText(collateral),
     roots: [],
     at,
+    accept: OTHER_DEMANDS,
     expected: {},
   })),
 );

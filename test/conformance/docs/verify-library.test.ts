@@ -24,13 +24,14 @@ for (const place of (process.env['PATH'] ?? '').split(delimiter).filter((entry) 
   if (status === 0 && Number.parseInt(stdout.slice(1), 10) >= 20) nodes.set(stdout.trim(), join(place, 'node'));
 }
 
-/** A program as the page of 0.2 showed it. The first examples of today's need a live machine. */
-const RELEASED = `import { readFile } from 'node:fs/promises';
+/** A program for a quote alone. The first examples of the page need a live machine. */
+const OF_QUOTE = `import { readFile } from 'node:fs/promises';
 import { recordedSources, verifyEvidence } from 'dstack-node/verify';
 
 const verdict = await verifyEvidence(await readFile('quote.bin'), {
   at: new Date(),
   sources: recordedSources(await readFile('collateral.json', 'utf8')),
+  accept: ['recording', 'any-application', 'any-os-image'],
 });
 console.log(verdict.claims.kind, verdict.claims.tcbStatus);`;
 
@@ -57,17 +58,17 @@ describe.each([...nodes])('on Node %s', (_, node) => {
     return (await run(node, [program], { cwd: folder })).stdout;
   }
 
-  test('a program of 0.2 accepts a quote', async () => {
-    expect(await example(RELEASED, 1_752_919_234)).toBe('tdx-quote UpToDate\n');
+  test('a program accepts a quote', async () => {
+    expect(await example(OF_QUOTE, 1_752_919_234)).toBe('tdx-quote UpToDate\n');
   });
 
   test('and throws when collateral has expired', async () => {
-    await expect(example(RELEASED, 1_752_919_235)).rejects.toMatchObject({
+    await expect(example(OF_QUOTE, 1_752_919_235)).rejects.toMatchObject({
       stderr: expect.stringMatching(/VerificationError.*CRL_EXPIRED/s) as string,
     });
   });
 
-  test('the third example of the page judges a GPU, and says how much is missing', async () => {
-    expect(await example(examples[2] ?? '', h100.at)).toBe('false GH100 A01 GSP BROM 550.90.07 4\n');
+  test('the third example of the page judges a GPU, and throws while collateral is missing', async () => {
+    await expect(example(examples[2] ?? '', h100.at)).rejects.toThrow('4 of the answers that NVIDIA publishes');
   });
 });

@@ -4,7 +4,7 @@ import { expect, test } from 'vitest';
 import { h100 } from '../../support/attestation/gpu-vectors.js';
 import { nvidiaRecording } from '../../support/attestation/nvidia-services.js';
 import { needChromium, withPage } from '../../support/chromium.js';
-import { click } from '../../support/looking.js';
+import { enter } from '../../support/looking.js';
 import { scratch } from '../../support/native/addon.js';
 import { buildVerifierPage, choose, judgeAt, verifySaved } from '../../support/verifier-page.js';
 
@@ -15,7 +15,7 @@ test('the page judges a real GPU under the built-in roots', async (context) => {
   await writeFile(join(folder, 'nvidia.json'), nvidiaRecording(h100));
   await withPage(await buildVerifierPage(folder), join(folder, 'profile'), async (page) => {
     await judgeAt(page, h100.at);
-    await click(page, 'strict');
+    await enter(page, 'accept', 'recording, any-application, any-os-image');
     await choose(page, 'collateral', [join(folder, 'nvidia.json')]);
     // The capture lacks some of NVIDIA's answers, so the page is undecided, as the command is.
     expect(await verifySaved(page, join(folder, 'gpus.json'))).toMatchObject({

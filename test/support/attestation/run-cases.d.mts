@@ -8,6 +8,7 @@ export interface Case {
   readonly roots: readonly string[];
   /** Unix seconds. */
   readonly at: number;
+  readonly accept: readonly string[];
   readonly expected: library.Expected;
 }
 
@@ -21,6 +22,6 @@ export interface Result {
 }
 
 export function runCases(
-  verifier: Pick<typeof library, 'ANY_TCB' | 'judgeEvidence' | 'recordedSources'>,
+  verifier: Pick<typeof library, 'judgeEvidence' | 'recordedSources'>,
   cases: readonly Case[],
 ): Promise<readonly Result[]>;

@@ -1,8 +1,8 @@
 /** Judges each case with the library given, Node's or the browser's. Runs in both. */
-export async function runCases({ ANY_TCB, judgeEvidence, recordedSources }, cases) {
+export async function runCases({ judgeEvidence, recordedSources }, cases) {
   const results = [];
-  for (const { name, evidence, collateral, roots, at, expected } of cases) {
-    const options = { at: new Date(at * 1000), roots: roots.map(bytes), tcb: ANY_TCB, expected };
+  for (const { name, evidence, collateral, roots, at, accept, expected } of cases) {
+    const options = { at: new Date(at * 1000), roots: roots.map(bytes), accept, expected };
     const sources = collateral === null ? {} : { sources: recordedSources(collateral) };
     const verdict = await judgeEvidence(bytes(evidence), { ...options, ...sources }).catch((error) => ({ error }));
     results.push({ name, verdict: JSON.parse(JSON.stringify(verdict, readable)) });

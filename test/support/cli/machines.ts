@@ -17,6 +17,7 @@ import { vendorAnswers } from '../../../src/simulator/vendor-answers.js';
 import { bytes, hex } from '../agent-fixture.js';
 import { SEED } from '../agent-directory.js';
 import { agentDirectory, call, clock, type RunningAgent, startAgent } from '../running-agent.js';
+import { oneCheckOfCommand } from '../verifier/one-check.js';
 
 export const PLATFORMS = Object.keys(MACHINE_KINDS) as readonly DevelopmentPlatform[];
 
@@ -75,14 +76,14 @@ export interface Verdict {
   readonly lines: readonly string[];
 }
 
-/** Runs `dstack verify` on a file or URL. */
+/** Runs `dstack verify` on a file or URL. Without `accept` or `expect`, only the given expectations decide. */
 export async function verify(
   { trust }: Pick<VerifiableMachine, 'trust'>,
   file: string,
   options: Partial<VerifyCommandOptions> = {},
 ): Promise<Verdict> {
   const lines: string[] = [];
-  const given = { file, at: null, reportData: null, json: false, ...trust, ...options };
+  const given = { file, at: null, reportData: null, json: false, ...trust, ...oneCheckOfCommand(options) };
   const status = await runVerify(given, {
     readFile: (path: string) => readFile(path),
     now: clock,

@@ -10,6 +10,8 @@ import { addRoot, filled } from '../chain/machines.js';
 import { startTestChain } from '../chain/test-chain.js';
 import { agentDirectory } from '../running-agent.js';
 import { startMachine, verify } from './machines.js';
+import { ACCEPTED } from '../../../src/cli/dev/expectations.js';
+import { DEVELOPMENT_GCP_PROJECT } from '../../../src/simulator/tpm/tpm-pki.js';
 
 export type Options = Partial<VerifyCommandOptions>;
 
@@ -23,7 +25,7 @@ interface Setting {
 
 export const rootOf = (epoch: number): string => filled(epoch, 91).slice(2);
 
-function startWithKeysOf(platform: DevelopmentPlatform, kind: 'kms' | 'local', id: string) {
+export function startWithKeysOf(platform: DevelopmentPlatform, kind: 'kms' | 'local', id: string) {
   const { keysFile } = agentDirectory();
   const keys = parseAppKeys(readFileSync(keysFile, 'utf8'));
   const key = 'key' in keys.keyProvider ? keys.keyProvider.key : '';
@@ -34,6 +36,9 @@ function startWithKeysOf(platform: DevelopmentPlatform, kind: 'kms' | 'local', i
   const settings = { keys_file: keysFile, provisioning: { source: 'file' } };
   return startMachine(platform, { tls: 'off' }, 0, { key_provider: kind, key_provider_id: id }, settings);
 }
+
+const placeOf = (platform: DevelopmentPlatform): Options =>
+  platform === 'gcp-tdx' ? { gcpProject: [DEVELOPMENT_GCP_PROJECT] } : { platform: [platform] };
 
 /** A running application, and contracts on anvil that allow it. */
 export async function startRegistered(setting: Setting = {}) {
@@ -55,7 +60,9 @@ export async function startRegistered(setting: Setting = {}) {
     await chain.send(kms, 'addOsImageHash(bytes32)', image);
   }
   const place = { contract: kms, chainId: 31_337, blockTag: 'latest', rpcUrl: [chain.url], appId };
-  const run = (options: Options = {}) => verify(machine, options.file ?? machine.url, { ...place, ...options });
+  const demands = { ...placeOf(platform), accept: ['simulated', ...(ACCEPTED[platform] ?? [])] };
+  const run = (options: Options = {}) =>
+    verify(machine, options.file ?? machine.url, { ...place, ...demands, ...options });
   return {
     ...node,
     node,

@@ -1,5 +1,6 @@
 import { runVerify, type VerifyCommandOptions } from '../../../src/cli/verify/command.js';
 import type { Claims } from '../../../src/attestation/verdict/verdict.js';
+import { oneCheckOfCommand } from '../verifier/one-check.js';
 
 const NOTHING: VerifyCommandOptions = { file: '', collateral: null, at: null, roots: [], reportData: null, json: true };
 
@@ -20,7 +21,7 @@ export const verifyOn =
     const out: string[] = [];
     const err: string[] = [];
     const exit = await runVerify(
-      { ...NOTHING, ...options },
+      { ...NOTHING, ...oneCheckOfCommand(options) },
       {
         readFile: async (name) => files[name] ?? read(name),
         now: () => 1_000,

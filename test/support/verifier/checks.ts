@@ -18,12 +18,13 @@ const SOUND = [
   check('debug-disabled', 'affirming', true),
   check('tcb-status', 'affirming', 'UpToDate'),
   check('advisories', 'affirming', []),
+  check('application-measured', 'affirming', true),
   check('report-data', 'affirming', 'da'),
   check('compose-hash', 'affirming', 'c0'),
   check('os-image-hash', 'affirming', '05'),
 ];
 
-/** The checks of a real TDX machine that a strict verdict accepts, with these in their places. */
+/** The checks of a real TDX machine that a verdict accepts, with these in their places. */
 export function checksWith(changed: readonly Check[]): readonly Check[] {
   return [...new Map([...SOUND, ...changed].map((one) => [one.name, one])).values()];
 }

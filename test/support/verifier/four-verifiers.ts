@@ -3,7 +3,7 @@ import { createHash } from 'node:crypto';
 import { readFileSync, writeFileSync } from 'node:fs';
 import { join } from 'node:path';
 import { Code, ConnectError } from '@connectrpc/connect';
-import { ANY_TCB, type EvidenceVerdict, judgeEvidence, VerifyInputError } from '../../../src/attestation/index.js';
+import { type EvidenceVerdict, judgeEvidence, VerifyInputError } from '../../../src/attestation/index.js';
 import { developmentRoots } from '../../../src/simulator/roots.js';
 import { judgeForm } from '../../../web/verifier/judge-form.js';
 import { SEED } from '../agent-directory.js';
@@ -23,13 +23,11 @@ export interface Question {
   readonly gpus?: number | undefined;
   readonly device?: string | undefined;
   readonly measurement?: string | undefined;
-  /** The page takes these two from an expect file only. */
   readonly platforms?: string[] | undefined;
   readonly gcpProjects?: string[] | undefined;
   readonly edition?: number | undefined;
-  readonly strict: boolean;
   readonly accept: readonly string[];
-  /** Puts code, GPUs and strictness into an expect file, if there is code to name. */
+  /** Puts code and GPUs into an expect file, if there is code to name. */
   readonly inFile: boolean;
 }
 
@@ -100,11 +98,10 @@ export async function fourVerifiers(machine: VerifiableMachine) {
       osImages: question.osImage && [question.osImage],
       gpus: question.gpus,
       ...demandsOf(question),
-      strict: question.strict,
     });
     const file = inFile ? JSON.stringify({ version: 1, ...listed }) : undefined;
     const given: Partial<Question> = inFile ? {} : question;
-    const { compose, osImage, gpus, device, measurement, edition, strict = false } = given;
+    const { compose, osImage, gpus, device, measurement, edition } = given;
     const demands = demandsOf(given);
     const anyOf = (list?: string[]) => list && { anyOf: list };
     const values = defined({ appId, challenge, reportData, gpus, composeHash: compose && hash, osImageHash: osImage });
@@ -114,11 +111,10 @@ export async function fourVerifiers(machine: VerifiableMachine) {
       ...defined({ compose: compose && saved('compose', compose), expect: file && saved('expect', file) }),
       ...defined({ device: demands.devices, measurement: demands.mrAggregated, minTcbEvaluation: edition?.toString() }),
       ...defined({ platform: demands.platforms, gcpProject: demands.gcpProjects }),
-      strict,
       accept,
       json: true,
     });
-    const options = { ...libraryOptions({ trust }), tcb: ANY_TCB, strict, accept };
+    const options = { ...libraryOptions({ trust }), accept };
     const library = await judgeEvidence(evidence, {
       ...options,
       expected: { ...(inFile ? listed : {}), ...values, ...demands } as object,
@@ -127,9 +123,9 @@ export async function fourVerifiers(machine: VerifiableMachine) {
       source: { evidence, ...defined({ challenge, reportData }) },
       ...defined({ appId, osImage, gpus: gpus?.toString() }),
       ...defined({ devices: device, mrAggregated: measurement, minTcbEvaluation: edition?.toString() }),
+      ...defined({ platforms: demands.platforms?.join(), gcpProjects: demands.gcpProjects?.join() }),
       compose: compose && { name: 'compose', bytes: compose },
       expect: file === undefined ? undefined : { name: 'expect', bytes: Buffer.from(file) },
-      strict,
       accept: accept.join(' '),
       collateral,
       measurements,
@@ -148,7 +144,6 @@ export async function fourVerifiers(machine: VerifiableMachine) {
           platforms: anyOf(demands.platforms),
           gcpProjects: anyOf(demands.gcpProjects),
         }),
-        strict,
         accept: [...accept],
       })
       .catch((error: unknown) =>

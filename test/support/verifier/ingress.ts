@@ -21,6 +21,14 @@ export async function attestList({ agent }: VerifiableMachine, folder: string, i
   writeFileSync(join(folder, 'quote.json'), JSON.stringify(json));
 }
 
+/** Adds the file of dstack-ingress 2.6. Where `GetQuote` fails, it stands alone. */
+export async function addAttestation({ agent }: VerifiableMachine, folder: string): Promise<void> {
+  const hash = createHash('sha256').update(readFileSync(join(folder, 'sha256sum.txt')));
+  const query = `report_data=${hash.digest('hex').padEnd(128, '0')}`;
+  const { json } = await call(agent.directory.dstackSock, `http://localhost/v1/Attest?${query}`);
+  writeFileSync(join(folder, 'attestation.json'), JSON.stringify(json));
+}
+
 /** @param certificates by file name. With `cert.pem` the folder is that of the first versions */
 export async function publish(machine: VerifiableMachine, certificates: Record<string, Pick<Identity, 'cert'>>) {
   const folder = mkdtempSync(join(machine.agent.directory.path, 'evidences-'));

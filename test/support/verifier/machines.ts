@@ -38,7 +38,7 @@ export function machineOn(platform: DevelopmentPlatform): {
     clock,
     imageHash: Buffer.from(String(vmConfig['os_image_hash']), 'hex'),
     vmConfig: JSON.stringify(vmConfig),
-    keyProvider: { name: 'kms', id: '' },
+    keyProvider: { name: 'none', id: '' },
     eventVersion: 1,
   });
   return { machine: evidence, osImageHash, composeHash: composeHash ?? hex(APP.composeHash) };

@@ -9,6 +9,7 @@ import { developmentRootFiles } from '../../../src/simulator/roots.js';
 import { vendorAnswers } from '../../../src/simulator/vendor-answers.js';
 import { NOW, SEED } from '../development-kms.js';
 import { attestationOf } from './machines.js';
+import { oneCheck } from './one-check.js';
 
 export const TRUST = {
   at: new Date(NOW * 1000),
@@ -22,13 +23,13 @@ export const COLLATERAL_WITHOUT_AMD_LISTS = recordingJson(
 );
 export const WITHOUT_AMD_LISTS = recordedSources(COLLATERAL_WITHOUT_AMD_LISTS);
 
-/** A machine answers `CHALLENGE`. */
+/** A machine answers `CHALLENGE`. Without `accept`, only the given expectations decide. */
 export async function verdictOn(
   source: EvidenceSource | Uint8Array,
   options: Partial<AnswerOptions> = {},
 ): Promise<EvidenceVerdict> {
   const evidence = source instanceof Uint8Array ? source : Buffer.from(await attestationOf(source));
-  return (await judgeAnswer(evidence, { ...TRUST, ...options })).verdict;
+  return (await judgeAnswer(evidence, oneCheck({ ...TRUST, ...options }))).verdict;
 }
 
 /** `<result>: <detail>`; undefined without such a row. */

@@ -16,13 +16,14 @@ import { upstreamVerify } from '../../../src/verifier/handlers/upstream-verify.j
 import { demandsOf, evidenceOf } from '../../../src/verifier/handlers/verify-request.js';
 import { responseOf } from '../../../src/verifier/handlers/verify-response.js';
 import type { NamedImages } from '../../../src/verifier/images/named-images.js';
-import { type Demands, type Judge, judgeFor } from '../../../src/verifier/judge.js';
+import { type Demands, inspectFor, type Judge, judgeFor } from '../../../src/verifier/judge.js';
 import { demandingRevocationList } from '../../../src/verifier/upstream-verdict.js';
 import { VerdictMetrics } from '../../../src/verifier/verdict-metrics.js';
 import { clock, IMAGE, launchMeasurements, machineOf, SEED } from '../../support/development-kms.js';
 import { vector } from '../../support/vectors.js';
 import { APP, attestationOf, legacyMachine, machineOn } from '../../support/verifier/machines.js';
 import { TRUST, WITHOUT_AMD_LISTS } from '../../support/verifier/verdicts.js';
+import { oneCheck } from '../../support/verifier/one-check.js';
 
 const roots = developmentRoots(SEED);
 const verifierWith = (sources: typeof TRUST.sources) => createAttestationVerifier({ ...sources, roots, clock });
@@ -204,19 +205,19 @@ describe('POST /verify', () => {
   it("waits for AMD's revocation list only for real hardware that is otherwise accepted", async () => {
     const judge = { ...judgeWith(), sources: WITHOUT_AMD_LISTS, verifier: verifierWith(WITHOUT_AMD_LISTS) };
     expect((await post({ attestation: SNP }, judge)).json).toMatchObject({ details: { revocation_checked: false } });
-    const judged = await judgeFor('sender', Buffer.from(SNP), {}, judge);
-    const after = (change: object) =>
-      demandingRevocationList({ ...judged, verdict: { ...judged.verdict, simulated: false, ...change } }).verdict;
-    expect(after({})).toMatchObject({ accepted: false, refusal: { code: 'COLLATERAL_UNAVAILABLE' } });
-    for (const change of [{ simulated: true }, { accepted: false }, { claims: { revocation: 'not revoked' } }])
+    const judged = await inspectFor('sender', Buffer.from(SNP), judge);
+    const after = (change: object) => demandingRevocationList({ ...judged, simulated: false, ...change });
+    expect(after({})).toMatchObject({ refusal: { code: 'COLLATERAL_UNAVAILABLE' } });
+    for (const change of [{ simulated: true }, { claims: { revocation: 'not revoked' } }])
       expect(after(change).refusal).toBeNull();
+    expect(after({ refusal: 'another' }).refusal).toBe('another');
   });
 });
 
 describe('Verify', () => {
   const request = (fields: MessageInitShape<typeof VerifyRequestSchema>) => create(VerifyRequestSchema, fields);
   const verdictOn = async (evidence: string, demands: Demands, judge = judgeWith()) =>
-    (await judgeFor('sender', Buffer.from(evidence), demands, judge)).verdict;
+    (await judgeFor('sender', Buffer.from(evidence), oneCheck(demands), judge)).verdict;
 
   it('takes the evidence from exactly one field', () => {
     const evidence = Buffer.from('a');
@@ -226,7 +227,7 @@ describe('Verify', () => {
   });
 
   it('passes on each demand that is present, also an empty one', () => {
-    expect(demandsOf(request({}))).toStrictEqual({ expected: {}, strict: false, accept: [], gpuTolerate: [] });
+    expect(demandsOf(request({}))).toStrictEqual({ expected: {}, accept: [], gpuTolerate: [] });
     expect(demandsOf(request({ appId: '', devices: {}, connection: true })).expected).toEqual({
       appId: '',
       devices: [],
@@ -248,18 +249,14 @@ describe('Verify', () => {
     expect(verify.mock.calls.map(([sent]) => sent)).toMatchObject([{ sender: 'sender' }]);
   });
 
-  it('downloads an image for its type only if the verdict is strict, and the image neither listed nor at hand', async () => {
+  it('downloads an image for its type only if it is neither listed nor at hand', async () => {
     const type = async (...given: Parameters<typeof verdictOn>) =>
       (await verdictOn(...given)).checks.find(({ name }) => name === 'image-type')?.value;
     const expected = { osImageHash: TDX.osImageHash };
     const atHand = judgeWith({ metadataAtHand: async () => ({ version: '', isForDevelopment: false }) });
-    expect(await type(LITE, { expected })).toBeUndefined();
-    expect(await type(LITE, { expected, strict: true })).toBe('development');
-    expect(await type(LITE, { expected: { ...expected, strict: true } })).toBe('development');
-    expect(await type(LITE, { expected, strict: true }, atHand)).toBe('production');
-    expect(
-      await type(PLAIN, { expected: { osImageHash: IMAGE }, strict: true }, judgeWith({}, LISTED)),
-    ).toBeUndefined();
+    expect(await type(LITE, { expected })).toBe('development');
+    expect(await type(LITE, { expected }, atHand)).toBe('production');
+    expect(await type(PLAIN, { expected: { osImageHash: IMAGE } }, judgeWith({}, LISTED))).toBeUndefined();
   });
 
   it.each([

@@ -10,7 +10,7 @@ import type { Message } from "@bufbuild/protobuf";
  * Describes the file dstack/verifier/v1/verifier.proto.
  */
 export const file_dstack_verifier_v1_verifier: GenFile = /*@__PURE__*/
-  fileDesc("CiFkc3RhY2svdmVyaWZpZXIvdjEvdmVyaWZpZXIucHJvdG8SEmRzdGFjay52ZXJpZmllci52MSLqBgoNVmVyaWZ5UmVxdWVzdBIQCghldmlkZW5jZRgBIAEoDBIVCg1ldmlkZW5jZV90ZXh0GAIgASgJEhgKC2V4cGVjdF9maWxlGAMgASgJSACIAQESFgoJY2hhbGxlbmdlGAQgASgJSAGIAQESGAoLcmVwb3J0X2RhdGEYBSABKAlIAogBARITCgZhcHBfaWQYBiABKAlIA4gBARIZCgxjb21wb3NlX2hhc2gYByABKAlIBIgBARIxCg5jb21wb3NlX2hhc2hlcxgIIAEoCzIZLmRzdGFjay52ZXJpZmllci52MS5BbnlPZhIaCg1vc19pbWFnZV9oYXNoGAkgASgJSAWIAQESLAoJb3NfaW1hZ2VzGAogASgLMhkuZHN0YWNrLnZlcmlmaWVyLnYxLkFueU9mEiwKCWttc19yb290cxgQIAEoCzIZLmRzdGFjay52ZXJpZmllci52MS5BbnlPZhIRCgRncHVzGBEgASgNSAaIAQESFAoMZ3B1X3RvbGVyYXRlGBIgAygJEg4KBnN0cmljdBgTIAEoCBIOCgZhY2NlcHQYFCADKAkSHwoSc2VydmVyX2NlcnRpZmljYXRlGBUgASgJSAeIAQESEgoKY29ubmVjdGlvbhgWIAEoCBIqCgdkZXZpY2VzGBcgASgLMhkuZHN0YWNrLnZlcmlmaWVyLnYxLkFueU9mEjAKDW1yX2FnZ3JlZ2F0ZWQYGCABKAsyGS5kc3RhY2sudmVyaWZpZXIudjEuQW55T2YSKgodbWluaW11bV90Y2JfZXZhbHVhdGlvbl9udW1iZXIYGSABKA1ICIgBARIsCglwbGF0Zm9ybXMYGiABKAsyGS5kc3RhY2sudmVyaWZpZXIudjEuQW55T2YSLwoMZ2NwX3Byb2plY3RzGBsgASgLMhkuZHN0YWNrLnZlcmlmaWVyLnYxLkFueU9mQg4KDF9leHBlY3RfZmlsZUIMCgpfY2hhbGxlbmdlQg4KDF9yZXBvcnRfZGF0YUIJCgdfYXBwX2lkQg8KDV9jb21wb3NlX2hhc2hCEAoOX29zX2ltYWdlX2hhc2hCBwoFX2dwdXNCFQoTX3NlcnZlcl9jZXJ0aWZpY2F0ZUIgCh5fbWluaW11bV90Y2JfZXZhbHVhdGlvbl9udW1iZXJKBAgLEBAiFwoFQW55T2YSDgoGYW55X29mGAEgAygJIoIDCg5WZXJpZnlSZXNwb25zZRIQCghhY2NlcHRlZBgBIAEoCBIPCgdzdW1tYXJ5GAIgASgJEgwKBGNvZGUYAyABKAkSDgoGcmVhc29uGAQgASgJEhEKCXVuZGVjaWRlZBgFIAEoCBIRCglzaW11bGF0ZWQYBiABKAgSKQoGY2hlY2tzGAcgAygLMhkuZHN0YWNrLnZlcmlmaWVyLnYxLkNoZWNrEiUKBHJvd3MYCCADKAsyFy5kc3RhY2sudmVyaWZpZXIudjEuUm93EjQKC2FwcGxpY2F0aW9uGAkgASgLMh8uZHN0YWNrLnZlcmlmaWVyLnYxLkFwcGxpY2F0aW9uEisKB3Rsc19rZXkYCiABKAsyGi5kc3RhY2sudmVyaWZpZXIudjEuVGxzS2V5EiUKBGdwdXMYCyADKAsyFy5kc3RhY2sudmVyaWZpZXIudjEuR3B1EhMKC2NsYWltc19qc29uGAwgASgJEhgKEGltYWdlX3ZvdWNoZWRfYnkYDSABKAkiQAoFQ2hlY2sSDAoEbmFtZRgBIAEoCRIMCgR0aWVyGAIgASgJEg0KBXZhbHVlGAMgASgJEgwKBGNvZGUYBCABKAkiMwoDUm93EgwKBG5hbWUYASABKAkSDgoGcmVzdWx0GAIgASgJEg4KBmRldGFpbBgDIAEoCSJICgtBcHBsaWNhdGlvbhIOCgZhcHBfaWQYASABKAkSFAoMY29tcG9zZV9oYXNoGAIgASgJEhMKC2luc3RhbmNlX2lkGAMgASgJIiMKBlRsc0tleRIMCgRzcGtpGAEgASgJEgsKA3BpbhgCIAEoCSJHCgNHcHUSDAoEa2luZBgBIAEoCRIMCgRjaGlwGAIgASgJEgwKBHVlaWQYAyABKAkSFgoOc3RhdGVtZW50X2pzb24YBCABKAkyWwoIVmVyaWZpZXISTwoGVmVyaWZ5EiEuZHN0YWNrLnZlcmlmaWVyLnYxLlZlcmlmeVJlcXVlc3QaIi5kc3RhY2sudmVyaWZpZXIudjEuVmVyaWZ5UmVzcG9uc2VCH1odZHN0YWNrL3ZlcmlmaWVyL3YxO3ZlcmlmaWVydjFiBnByb3RvMw");
+  fileDesc("CiFkc3RhY2svdmVyaWZpZXIvdjEvdmVyaWZpZXIucHJvdG8SEmRzdGFjay52ZXJpZmllci52MSLqBgoNVmVyaWZ5UmVxdWVzdBIQCghldmlkZW5jZRgBIAEoDBIVCg1ldmlkZW5jZV90ZXh0GAIgASgJEhgKC2V4cGVjdF9maWxlGAMgASgJSACIAQESFgoJY2hhbGxlbmdlGAQgASgJSAGIAQESGAoLcmVwb3J0X2RhdGEYBSABKAlIAogBARITCgZhcHBfaWQYBiABKAlIA4gBARIZCgxjb21wb3NlX2hhc2gYByABKAlIBIgBARIxCg5jb21wb3NlX2hhc2hlcxgIIAEoCzIZLmRzdGFjay52ZXJpZmllci52MS5BbnlPZhIaCg1vc19pbWFnZV9oYXNoGAkgASgJSAWIAQESLAoJb3NfaW1hZ2VzGAogASgLMhkuZHN0YWNrLnZlcmlmaWVyLnYxLkFueU9mEiwKCWttc19yb290cxgQIAEoCzIZLmRzdGFjay52ZXJpZmllci52MS5BbnlPZhIRCgRncHVzGBEgASgNSAaIAQESFAoMZ3B1X3RvbGVyYXRlGBIgAygJEg4KBnN0cmljdBgTIAEoCBIOCgZhY2NlcHQYFCADKAkSHwoSc2VydmVyX2NlcnRpZmljYXRlGBUgASgJSAeIAQESEgoKY29ubmVjdGlvbhgWIAEoCBIqCgdkZXZpY2VzGBcgASgLMhkuZHN0YWNrLnZlcmlmaWVyLnYxLkFueU9mEjAKDW1yX2FnZ3JlZ2F0ZWQYGCABKAsyGS5kc3RhY2sudmVyaWZpZXIudjEuQW55T2YSKgodbWluaW11bV90Y2JfZXZhbHVhdGlvbl9udW1iZXIYGSABKA1ICIgBARIsCglwbGF0Zm9ybXMYGiABKAsyGS5kc3RhY2sudmVyaWZpZXIudjEuQW55T2YSLwoMZ2NwX3Byb2plY3RzGBsgASgLMhkuZHN0YWNrLnZlcmlmaWVyLnYxLkFueU9mQg4KDF9leHBlY3RfZmlsZUIMCgpfY2hhbGxlbmdlQg4KDF9yZXBvcnRfZGF0YUIJCgdfYXBwX2lkQg8KDV9jb21wb3NlX2hhc2hCEAoOX29zX2ltYWdlX2hhc2hCBwoFX2dwdXNCFQoTX3NlcnZlcl9jZXJ0aWZpY2F0ZUIgCh5fbWluaW11bV90Y2JfZXZhbHVhdGlvbl9udW1iZXJKBAgLEBAiFwoFQW55T2YSDgoGYW55X29mGAEgAygJIpYDCg5WZXJpZnlSZXNwb25zZRIQCghhY2NlcHRlZBgBIAEoCBIPCgdzdW1tYXJ5GAIgASgJEgwKBGNvZGUYAyABKAkSDgoGcmVhc29uGAQgASgJEhEKCXVuZGVjaWRlZBgFIAEoCBIRCglzaW11bGF0ZWQYBiABKAgSKQoGY2hlY2tzGAcgAygLMhkuZHN0YWNrLnZlcmlmaWVyLnYxLkNoZWNrEiUKBHJvd3MYCCADKAsyFy5kc3RhY2sudmVyaWZpZXIudjEuUm93EjQKC2FwcGxpY2F0aW9uGAkgASgLMh8uZHN0YWNrLnZlcmlmaWVyLnYxLkFwcGxpY2F0aW9uEisKB3Rsc19rZXkYCiABKAsyGi5kc3RhY2sudmVyaWZpZXIudjEuVGxzS2V5EiUKBGdwdXMYCyADKAsyFy5kc3RhY2sudmVyaWZpZXIudjEuR3B1EhMKC2NsYWltc19qc29uGAwgASgJEhgKEGltYWdlX3ZvdWNoZWRfYnkYDSABKAkSEgoKbmV4dF9zdGVwcxgOIAMoCSJACgVDaGVjaxIMCgRuYW1lGAEgASgJEgwKBHRpZXIYAiABKAkSDQoFdmFsdWUYAyABKAkSDAoEY29kZRgEIAEoCSIzCgNSb3cSDAoEbmFtZRgBIAEoCRIOCgZyZXN1bHQYAiABKAkSDgoGZGV0YWlsGAMgASgJIkgKC0FwcGxpY2F0aW9uEg4KBmFwcF9pZBgBIAEoCRIUCgxjb21wb3NlX2hhc2gYAiABKAkSEwoLaW5zdGFuY2VfaWQYAyABKAkiIwoGVGxzS2V5EgwKBHNwa2kYASABKAkSCwoDcGluGAIgASgJIkcKA0dwdRIMCgRraW5kGAEgASgJEgwKBGNoaXAYAiABKAkSDAoEdWVpZBgDIAEoCRIWCg5zdGF0ZW1lbnRfanNvbhgEIAEoCTJbCghWZXJpZmllchJPCgZWZXJpZnkSIS5kc3RhY2sudmVyaWZpZXIudjEuVmVyaWZ5UmVxdWVzdBoiLmRzdGFjay52ZXJpZmllci52MS5WZXJpZnlSZXNwb25zZUIfWh1kc3RhY2svdmVyaWZpZXIvdjE7dmVyaWZpZXJ2MWIGcHJvdG8z");
 
 /**
  * VerifyRequest is evidence and what the caller expects of it. No expectation goes unchecked: an unknown field is an
@@ -114,15 +114,14 @@ export type VerifyRequest = Message<"dstack.verifier.v1.VerifyRequest"> & {
   gpuTolerate: string[];
 
   /**
-   * Demands current firmware, a challenge, the compose hash and the OS image, and refuses every warning that `accept`
-   * does not name. False does not switch off `strict` of the expect file.
+   * Has no effect: every verdict is strict.
    *
    * @generated from field: bool strict = 19;
    */
   strict: boolean;
 
   /**
-   * Findings that a strict verdict accepts, in the words of `dstack verify --accept`: TCB statuses such as
+   * Findings that the verdict accepts, in the words of `dstack verify --accept`: TCB statuses such as
    * `OutOfDate`, advisories such as `INTEL-SA-01010`, and warnings such as `simulated`.
    *
    * @generated from field: repeated string accept = 20;
@@ -131,15 +130,15 @@ export type VerifyRequest = Message<"dstack.verifier.v1.VerifyRequest"> & {
 
   /**
    * The certificate that the caller saw on the TLS connection over which it got the evidence: PEM, or DER in hex or
-   * base64. The connection must not have resumed a TLS session.
+   * base64. The connection must not have resumed a TLS session. The machine must attest the certificate's key, in its
+   * response to `challenge` or by evidence in that certificate. Without this field, the connection is not checked.
    *
    * @generated from field: optional string server_certificate = 21;
    */
   serverCertificate?: string | undefined;
 
   /**
-   * Demands that the same machine attests the key of `server_certificate`, in its response to `challenge` or by evidence
-   * in that certificate.
+   * Refuses also without `server_certificate`, and where `forwarded` is accepted.
    *
    * @generated from field: bool connection = 22;
    */
@@ -168,15 +167,16 @@ export type VerifyRequest = Message<"dstack.verifier.v1.VerifyRequest"> & {
   minimumTcbEvaluationNumber?: number | undefined;
 
   /**
-   * The machine must be on one of these platforms: `tdx`, `gcp-tdx`, `sev-snp`, `nitro` or `nitro-tpm`. Otherwise the
-   * machine chooses the platform, and with it how its image is checked.
+   * The machine must be on one of these platforms: `tdx`, `gcp-tdx`, `sev-snp`, `nitro` or `nitro-tpm`. Without this
+   * field, only `tdx` and enclaves pass.
    *
    * @generated from field: dstack.verifier.v1.AnyOf platforms = 26;
    */
   platforms?: AnyOf | undefined;
 
   /**
-   * A machine on GCP must be in a project with one of these numbers, in decimal. Without `platforms`, this demands GCP.
+   * A machine on GCP must be in a project with one of these numbers, in decimal. A machine there needs this field.
+   * Without `platforms`, it demands GCP.
    *
    * @generated from field: dstack.verifier.v1.AnyOf gcp_projects = 27;
    */
@@ -219,8 +219,7 @@ export const AnyOfSchema: GenMessage<AnyOf> = /*@__PURE__*/
  */
 export type VerifyResponse = Message<"dstack.verifier.v1.VerifyResponse"> & {
   /**
-   * True when the evidence is genuine, acceptable and as expected. Unless the request is strict, it is also true for
-   * outdated firmware, and for old evidence of any application where the request expects nothing else.
+   * True when the evidence is genuine, fresh, of current firmware, and of the expected application, OS image and KMS.
    *
    * @generated from field: bool accepted = 1;
    */
@@ -313,6 +312,13 @@ export type VerifyResponse = Message<"dstack.verifier.v1.VerifyResponse"> & {
    * @generated from field: string image_vouched_by = 13;
    */
   imageVouchedBy: string;
+
+  /**
+   * For a refusal that further fields would resolve, one sentence for each of them.
+   *
+   * @generated from field: repeated string next_steps = 14;
+   */
+  nextSteps: string[];
 };
 
 /**

@@ -1,5 +1,5 @@
 // Reads the evidence of a replica on the workstation, with the trust settings of the fleet's own KMSs.
-import { judgeAnswer } from '../../../attestation/verdict/judge-answer.js';
+import { inspectEvidence } from '../../../attestation/verdict/inspect.js';
 import { hex } from '../../../lib/encoding/hex.js';
 import { messageChain } from '../../../lib/errors/base.js';
 import { CommandError } from '../../../lib/errors/command-error.js';
@@ -11,11 +11,11 @@ export async function deviceAndImageOf(
   fleet: FleetFile,
   evidence: Uint8Array,
 ): Promise<Record<'device' | 'osImage', string>> {
-  const { verdict, confirmed } = await judgeAnswer(evidence, await verdictOptionsOf(trustOfFleet(fleet)));
+  const { refusal, confirmed } = await inspectEvidence(evidence, await verdictOptionsOf(trustOfFleet(fleet)));
   if (!confirmed?.appInfo)
     throw new CommandError(
       'REFUSED',
-      `the evidence of a replica could not be verified, so its device is not known: ${messageChain(verdict.refusal)}`,
+      `the evidence of a replica could not be verified, so its device is not known: ${messageChain(refusal)}`,
     );
   return { device: hex(confirmed.appInfo.deviceId), osImage: hex(confirmed.appInfo.osImageHash) };
 }

@@ -1,8 +1,7 @@
 import { randomBytes } from 'node:crypto';
 import { Onboard } from '../../../../gen/dstack/kms/v1/onboard_pb.js';
 import { assignRoots, readRoot, replacementWarnings } from '../../../attestation/roots/given-roots.js';
-import { judgeAnswer } from '../../../attestation/verdict/judge-answer.js';
-import type { JudgeOptions } from '../../../attestation/verdict/options.js';
+import { inspectEvidence, type InspectOptions } from '../../../attestation/verdict/inspect.js';
 import { MAX_ROOT_BYTES } from '../../../lib/encoding/file-sizes.js';
 import { hex } from '../../../lib/encoding/hex.js';
 import { messageChain } from '../../../lib/errors/base.js';
@@ -29,7 +28,7 @@ export interface TrustOptions extends OnlineOptions, SnpCommandOptions {
 }
 
 const ANY_PROJECT =
-  "Warning: on GCP the measurement does not cover the kernel command line, so a machine in anybody's project might show it and keep the share. Name your project with --gcp-project.";
+  "on GCP the measurement does not cover the kernel command line, so a machine in anybody's project might show it and keep the share. Name your project with --gcp-project";
 
 const refused = (reason: string): CommandError => new CommandError('REFUSED', `no share was sent: ${reason}`);
 
@@ -41,7 +40,7 @@ export async function attestedRecipient(kms: URL, trust: TrustOptions, io: Comma
   const options = await judgeOptions(trust, io);
   const challenge = randomBytes(CHALLENGE_BYTES);
   const { recipient, attestation } = await callOnboard(kms, Onboard.method.getRestoreKey, { challenge });
-  const { verdict, confirmed } = await judgeAnswer(attestation, {
+  const { refusal, confirmed } = await inspectEvidence(attestation, {
     ...options,
     at: new Date(io.now() * 1000),
     expected: {
@@ -51,20 +50,20 @@ export async function attestedRecipient(kms: URL, trust: TrustOptions, io: Comma
   }).catch((error: unknown) => {
     throw error instanceof VerifyInputError ? refused(messageChain(error)) : error;
   });
-  if (verdict.refusal !== null) {
-    const error = refused(`evidence of the KMS: ${verdict.refusal.code}: ${messageChain(verdict.refusal)}`);
-    throw isUndecided(verdict) ? new CommandError('UNAVAILABLE', error.message) : error;
+  if (refusal !== null) {
+    const error = refused(`evidence of the KMS: ${refusal.code}: ${messageChain(refusal)}`);
+    throw isUndecided({ refusal }) ? new CommandError('UNAVAILABLE', error.message) : error;
   }
   // The value found is not printed: pasting it would send the share to whichever machine answered.
   if (!confirmed?.appInfo || hex(confirmed.appInfo.mrAggregated) !== trust.measurement)
     throw refused('this machine does not have the expected measurement. Compute it with `dstack image measure`');
   if (confirmed.launch?.kind === 'sev-snp' && options.sevSnpTcbRequirements === undefined)
     throw refused('the firmware of an SEV-SNP machine cannot be checked without --sev-snp-tcb-requirements');
-  if (confirmed.launch?.kind === 'gcp-tdx' && trust.gcpProject === undefined) io.err(ANY_PROJECT);
+  if (confirmed.launch?.kind === 'gcp-tdx' && trust.gcpProject === undefined) throw refused(ANY_PROJECT);
   return recipient;
 }
 
-async function judgeOptions(trust: TrustOptions, io: CommandIo): Promise<Omit<JudgeOptions, 'at'>> {
+async function judgeOptions(trust: TrustOptions, io: CommandIo): Promise<Omit<InspectOptions, 'at'>> {
   const { collateral = null, acceptTcbStatus, acceptAdvisory } = trust;
   const roots = await Promise.all(
     trust.root.map(async (path) => ({ path, file: await readInput(path, io, MAX_ROOT_BYTES) })),

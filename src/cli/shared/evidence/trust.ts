@@ -1,7 +1,7 @@
 // The anchors, collateral and reference values with which a command judges the evidence of a KMS.
 import { DEFAULT_AMD_KDS_URL, DEFAULT_CERTIFICATE_HOSTS } from '../../../attestation/certificate-fetcher.js';
 import { assignRoots, readRoot } from '../../../attestation/roots/given-roots.js';
-import type { AnswerOptions } from '../../../attestation/verdict/request.js';
+import type { InspectOptions } from '../../../attestation/verdict/inspect.js';
 import { chosen } from '../../../daemon/config/weak-choices.js';
 import { type KmsConfig, readKmsConfig, readKmsSettings } from '../../../kms/config/kms-config.js';
 import { trustsSimulatedHardware } from '../../../kms/config/trusted-hardware.js';
@@ -16,7 +16,7 @@ import { type FleetFile, readFleetFile } from '../fleet-file/fleet-file.js';
 import { namedPath } from '../fleet-folder/named-files.js';
 import type { ImageOptions } from './os-image.js';
 
-export interface Trust extends ImageOptions, Pick<AnswerOptions, 'sevSnpTcbRequirements' | 'tcb'> {
+export interface Trust extends ImageOptions, Pick<InspectOptions, 'sevSnpTcbRequirements' | 'tcb'> {
   /** Files of trust anchors that replace the vendors'. */
   readonly anchors: readonly string[];
   /** A file or cache directory; null to ask `online`. */
@@ -69,7 +69,7 @@ export function trustOfFile(file: string): Trust {
 }
 
 /** Reads the trust anchors and the collateral, and returns them with the accepted firmware as options of a verdict. */
-export async function verdictOptionsOf(trust: Trust): Promise<AnswerOptions> {
+export async function verdictOptionsOf(trust: Trust): Promise<InspectOptions> {
   const { anchors, collateral, online, sevSnpTcbRequirements, tcb = {} } = trust;
   const io = terminalIo();
   const at = new Date();

@@ -59,7 +59,6 @@ async function judgeRootEvidence(
     ...(await verdictOptionsOf(trust)),
     images: { ...(await imagesOf(trust, files, terminalIo())), isForDevelopment },
     expected: { mrAggregated, composeHash, osImageHash, ...places },
-    strict: true,
     accept: ['root-keys', ...trust.accept],
   });
   return verdict;

@@ -37,9 +37,10 @@ export async function withContract(
   const found = given.confirmed === null ? given : await withIdentity(given, given.confirmed, request, appId);
   const machine = machineOf(found, appId);
   // The image that the evidence names has been verified by now, but nobody has expected it yet.
-  const open = (['compose-hash', 'os-image-hash'] as const).filter(
-    (name) => checkOf(given.checks, name).tier === 'none',
-  );
+  const open = [
+    ...(['compose-hash', 'os-image-hash'] as const).filter((name) => checkOf(given.checks, name).tier === 'none'),
+    ...(checkOf(given.checks, 'kms-root').tier === 'warning' ? (['kms-root'] as const) : []),
+  ];
   const leftOpen = (refusal: Refusal): readonly Check[] => open.map((name) => outcome(found, name, refusal));
   if (machine instanceof Error) return merged(found, leftOpen(machine));
   try {
@@ -66,8 +67,9 @@ async function withIdentity(found: Findings, confirmed: Confirmed, request: Requ
     claims: found.checks as readonly Claim[],
     images: request.images,
     vouchesForGpus: false,
+    composeFile: null,
   });
-  const made = checks.filter(({ tier }) => tier !== 'none');
+  const made = checks.filter(({ name, tier }) => tier !== 'none' && name !== 'kms-root');
   return { ...merged(found, made), imageBasis: imageBasis ?? found.imageBasis };
 }
 

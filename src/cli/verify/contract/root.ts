@@ -1,7 +1,9 @@
+import { kmsRootIn, whyNoKmsRoot } from '../../../attestation/event-log/kms-root.js';
 import type { Hex } from '../../../kms/policy/chain/abi.js';
 import type { Block, View } from '../../../kms/policy/chain/block.js';
 import { KMS } from '../../../kms/policy/chain/functions.js';
 import { blockNumbers, currentRoot } from '../../../kms/policy/chain/kms-contract.js';
+import { hex } from '../../../lib/encoding/hex.js';
 import { AppraisalError } from '../../../lib/errors/appraisal-error.js';
 
 /** Roots that are compared for the wording of a refusal. */
@@ -10,11 +12,13 @@ const NEWEST_ROOTS = 16;
 /**
  * Only the current root passes, and it must be current in both blocks. A contract does not record why a root was
  * retired, so every retired one may have leaked.
- * @param measured the root CA key that the machine names; null for another key provider
+ * @param provider the payload of the machine's event `key-provider`
  */
-export async function rootObjection(view: View, measured: Hex | null): Promise<AppraisalError | null> {
+export async function rootObjection(view: View, provider: Uint8Array): Promise<AppraisalError | null> {
   const refuse = (reason: string): AppraisalError => new AppraisalError('KMS_ROOT_NOT_REGISTERED', reason);
-  if (measured === null) return refuse('the evidence names no KMS as the source of its keys');
+  const root = kmsRootIn(provider);
+  if (root === null) return refuse(whyNoKmsRoot(provider));
+  const measured: Hex = `0x${hex(root)}`;
   const [confirmed, head] = await Promise.all([currentCa(view, view.confirmed), currentCa(view, view.head)]);
   if (measured === head && measured === confirmed) return null;
   const subject = `the machine's keys are from the root that ends in ${measured.slice(-16)}`;

@@ -47,7 +47,7 @@ async function askContract(view: View, machine: Machine): Promise<Standing> {
   const { tcbStatus, objection } = await firmwareOf(view, machine.verified);
   const [verdict, root] = await Promise.all([
     decideNow(view, { ...machine.info, tcbStatus }),
-    machine.root === 'in the image' ? null : rootObjection(view, machine.root),
+    machine.root === 'in the image' ? null : rootObjection(view, Buffer.from(machine.info.keyProviderInfo, 'hex')),
   ]);
   const causes = verdict.isAllowed ? { version: null, image: null, refusal: null } : await causesOf(view, verdict);
   return { ...causes, root, refusal: causes.refusal ?? root ?? objection };

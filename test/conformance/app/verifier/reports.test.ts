@@ -9,6 +9,7 @@ import { capture, captureJson, capturePath, captureText } from '../../../support
 import { archiveOf, hashOf, serveArchive, temporaryFolder } from '../../../support/images/small-image.js';
 import { startTestVerifier } from '../../../support/verifier/running-verifier.js';
 import { COLLATERAL_WITHOUT_AMD_LISTS } from '../../../support/verifier/verdicts.js';
+import { OTHER_DEMANDS } from '../../../support/verifier/one-check.js';
 
 const AT = 1_798_362_000;
 const CHALLENGE = '5a17c0de'.repeat(8);
@@ -36,7 +37,7 @@ async function judgesOf(file: string, image: typeof IMAGE) {
     upstream: (await post('/verify', evidenceText)).json,
     /** The first line, on which the service and the command agree, with the image's folder and with its URL. */
     async strictly(...names: string[]): Promise<string> {
-      const demands = { strict: true, accept: ['simulated', ...names], challenge: CHALLENGE };
+      const demands = { accept: ['simulated', ...names], challenge: CHALLENGE };
       const composeHash = createHash('sha256').update(capture(COMPOSE)).digest('hex');
       const { summary, accepted } = await client.verify({
         evidenceText,
@@ -96,7 +97,9 @@ it("does not call a real SEV-SNP machine valid without AMD's revocation list", a
     collateral: COLLATERAL_WITHOUT_AMD_LISTS,
   });
   const evidenceText = captureText('images/sev-snp-attestation.json');
-  expect((await client.verify({ evidenceText })).summary).toMatch(/^GENUINE, .*revocation not checked/);
+  expect(
+    (await client.verify({ evidenceText, accept: [...OTHER_DEMANDS], platforms: { anyOf: ['sev-snp'] } })).summary,
+  ).toMatch(/^GENUINE, .*revocation not checked/);
   expect((await post('/verify', evidenceText)).json).toMatchObject({
     is_valid: false,
     reason: expect.stringContaining('no current revocation list'),

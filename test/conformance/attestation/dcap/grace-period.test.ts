@@ -1,6 +1,7 @@
 import { expect, it } from 'vitest';
-import { judgeEvidence, recordedSources } from '../../../../src/attestation/index.js';
+import { recordedSources } from '../../../../src/attestation/index.js';
 import { capture, captureJson } from '../../../support/conformance.js';
+import { inspectEvidence } from '../../../../src/attestation/verdict/inspect.js';
 
 // Intel's standard collateral had recovery 19 on 2026-06-29 and recovery 20 on 2026-08-13, which this machine lacks.
 it.each([
@@ -9,7 +10,7 @@ it.each([
   ['2026-10-09T00:00Z', 56, 'TCB_STATUS_NOT_ACCEPTED', 'tdx/v5-td15ex.collateral.json'],
   ['2026-10-09T00:00Z', 57, undefined, 'tdx/v5-td15ex.collateral.json'],
 ])('a real machine at %s with %i days of grace: refusal %s', async (at, days, code, collateral) => {
-  const { refusal, claims } = await judgeEvidence(capture('tdx/v4-uptodate.quote'), {
+  const { refusal, claims } = await inspectEvidence(capture('tdx/v4-uptodate.quote'), {
     at: new Date(at),
     sources: recordedSources(JSON.stringify(captureJson<object>(`field/${collateral}`))),
     tcb: { tcbGraceSeconds: days * 86_400, acceptedAdvisoryIds: 'any' },

@@ -4,10 +4,11 @@ import { parseCollateralJson } from '../../../../src/attestation/dcap/collateral
 import { judgeEvidence, publicServices, recordedSources } from '../../../../src/attestation/index.js';
 import { capture, captureText } from '../../../support/conformance.js';
 import { startFakeServer } from '../../../support/http-fake.js';
+import { OTHER_DEMANDS } from '../../../support/verifier/one-check.js';
 
 const AT = new Date(1_782_892_427_000);
 const judge = (quote: string, collateral: string) =>
-  judgeEvidence(capture(quote), { at: AT, sources: recordedSources(captureText(collateral)) });
+  judgeEvidence(capture(quote), { accept: OTHER_DEMANDS, at: AT, sources: recordedSources(captureText(collateral)) });
 
 it.each([
   ['other-machine.quote', 'collateral.json'],
@@ -40,6 +41,7 @@ it("type3.quote is not called forged for another machine's chain", async () => {
 
 it('a quote with the collateral of another kind of machine is told so', async () => {
   const { refusal } = await judgeEvidence(capture('images/tdx-lite-getquote.json'), {
+    accept: OTHER_DEMANDS,
     at: new Date('2026-08-14T00:00Z'),
     sources: recordedSources(captureText('field/answers/collateral.json')),
   });
@@ -68,6 +70,10 @@ it('type3.quote is up to date with a PCCS that has its certificate', async () =>
     response.writeHead(200, { 'SGX-TCBm': `${level}0B00`, 'SGX-PCK-Certificate-Issuer-Chain': chain }).end(leaf);
   };
   const sources = publicServices(fetch, { pccsUrl: pccs.url });
-  const { refusal, claims } = await judgeEvidence(capture('reports/tdx/type3.quote'), { at: AT, sources });
+  const { refusal, claims } = await judgeEvidence(capture('reports/tdx/type3.quote'), {
+    accept: OTHER_DEMANDS,
+    at: AT,
+    sources,
+  });
   expect([refusal, claims['tcbStatus']]).toEqual([null, 'UpToDate']);
 });

@@ -3,6 +3,7 @@ import { dstack } from '../../../support/bin/run-dstack.js';
 import { capture, capturePath } from '../../../support/conformance.js';
 import { UNPATCHED_RTMR1 } from '../../../support/images/image-variants.js';
 import { temporaryFolder } from '../../../support/images/small-image.js';
+import { ONE_CHECK } from '../../../support/verifier/one-check.js';
 
 const field = (path: string): string => capturePath(`field/${path}`);
 
@@ -14,7 +15,7 @@ async function run(...args: readonly string[]): Promise<string> {
 it('verifies a real TDX machine by its image document of version 4', async () => {
   const image = '1440bbf5b3a79bcef4bb6013d82d52c12d53fe8d19c21c65fb6b636865179ca1';
   const options = ['--at', '1785110400', '--collateral', field('tdx/image-v4.collateral.json'), '--os-image', image];
-  const output = await run('verify', field('tdx/image-v4-getquote.json'), ...options);
+  const output = await run('verify', field('tdx/image-v4-getquote.json'), ...options, ...ONE_CHECK);
   expect(output).toMatch(/^0 .*operating system +as expected/s);
   expect(output).toMatch(/firmware +up to date/);
 });
@@ -38,5 +39,5 @@ it.each([
 ])('checks the image and SEV features of %s', async (file, expected) => {
   const image = 'f69c8e5031ec2b269bbc08839ce02cb98ee255d695626f941f4b37b95946d352';
   const options = ['--at', '1790000000', '--root', field('snp/development-root.pem'), '--os-image', image];
-  expect(await run('verify', field(`snp/${file}`), ...options)).toMatch(expected);
+  expect(await run('verify', field(`snp/${file}`), ...options, ...ONE_CHECK)).toMatch(expected);
 });

@@ -3,6 +3,7 @@ import { decodeAttestation } from '../../../../src/attestation/wire/decode.js';
 import { ACCEPTED, refused, verifyOn } from '../../../support/cli/verify-files.js';
 import { capture } from '../../../support/conformance.js';
 import { hex } from '../../../support/vectors.js';
+import { OTHER_DEMANDS } from '../../../support/verifier/one-check.js';
 
 const verify = verifyOn(capture);
 
@@ -66,8 +67,14 @@ describe('quotes of real hardware, under the vendor root', () => {
     );
   });
 
-  it('sgx/v3: genuine, status for the reader to judge', async () => {
-    const outcome = await verify({ file: 'sgx/v3.quote', collateral: 'sgx/v3.collateral.json', at: '1752919277' });
+  it('sgx/v3: accepted with its status and advisories', async () => {
+    const accept = [...OTHER_DEMANDS, 'ConfigurationAndSWHardeningNeeded', 'INTEL-SA-00289', 'INTEL-SA-00615'];
+    const outcome = await verify({
+      file: 'sgx/v3.quote',
+      collateral: 'sgx/v3.collateral.json',
+      at: '1752919277',
+      accept,
+    });
     expect(outcome).toMatchObject(ACCEPTED);
     expect(outcome.verdict.claims).toMatchObject({
       kind: 'sgx-quote',

@@ -5,11 +5,18 @@ import { parseNsmDocument } from '../../../../src/attestation/nitro/document.js'
 import { sha256 } from '../../../../src/lib/crypto/sha256.js';
 import { hex } from '../../../../src/lib/encoding/hex.js';
 import { capture, captureJson, capturePath } from '../../../support/conformance.js';
+import { ONE_CHECK } from '../../../support/verifier/one-check.js';
 
 // `dstack verify` on evidence of NitroTPMs and Nitro Enclaves that this project did not make.
 
 function verify(file: string, ...options: string[]): { status: number | null; stdout: string } {
-  const command = [join(import.meta.dirname, '../../../../bin/dstack.mjs'), 'verify', capturePath(file), ...options];
+  const command = [
+    join(import.meta.dirname, '../../../../bin/dstack.mjs'),
+    'verify',
+    capturePath(file),
+    ...ONE_CHECK,
+    ...options,
+  ];
   const { status, stdout } = spawnSync(process.execPath, command, { encoding: 'utf8' });
   return { status, stdout };
 }

@@ -9,13 +9,14 @@ import { readAmdFiles } from '../../../../src/attestation/sev-snp/given-files.js
 import { parseSnpReport } from '../../../../src/attestation/sev-snp/report.js';
 import { verifySnpReport } from '../../../../src/attestation/sev-snp/verify.js';
 import { capture, captureJson, capturePath } from '../../../support/conformance.js';
+import { ONE_CHECK } from '../../../support/verifier/one-check.js';
 
 const DSTACK = join(import.meta.dirname, '../../../../bin/dstack.mjs');
 const GENOA = 'genoa-v5.report --at 1772000000 --collateral genoa-v5.collateral.json';
 const MILAN = 'milan-v2-2023.report --at 1772000000';
 
 const verify = (line: string, ...more: string[]) =>
-  spawnSync(process.execPath, [DSTACK, 'verify', ...line.split(' '), ...more], {
+  spawnSync(process.execPath, [DSTACK, 'verify', ...ONE_CHECK, ...line.split(' '), ...more], {
     cwd: capturePath('field/snp'),
     encoding: 'utf8',
   });
@@ -100,6 +101,6 @@ it('an attestation with a report of version 5 has the expected image', () => {
   });
 });
 
-it('a real dstack guest is accepted offline and without options', () => {
+it('a real dstack guest is accepted offline', () => {
   expect(verify('../../images/sev-snp-attestation.json --at 1790000000')).toMatchObject({ status: 0, stderr: '' });
 });

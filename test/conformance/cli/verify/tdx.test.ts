@@ -3,13 +3,14 @@ import { join } from 'node:path';
 import { describe, expect, it } from 'vitest';
 import { parseDeviceChain, parseGpuBundle } from '../../../../src/attestation/gpu/evidence.js';
 import { capture, captureJson, capturePath, captureText } from '../../../support/conformance.js';
+import { ONE_CHECK } from '../../../support/verifier/one-check.js';
 
 const DSTACK = join(import.meta.dirname, '../../../../bin/dstack.mjs');
 
 /** The exit status of the command, then what it prints. */
 function dstack(folder: string, line: string, input = ''): string {
   const options = { cwd: capturePath(folder), input, encoding: 'utf8' } as const;
-  const { status, stdout, stderr } = spawnSync(process.execPath, [DSTACK, ...line.split(' ')], options);
+  const { status, stdout, stderr } = spawnSync(process.execPath, [DSTACK, ...line.split(' '), ...ONE_CHECK], options);
   return `${status} ${stdout}${stderr}`;
 }
 
@@ -31,13 +32,14 @@ describe('evidence from production', { timeout: 60_000 }, () => {
     expect(dstack('field', `verify answers/${name}.json ${ofAnswers}`)).toMatch(/^0 GENUINE, application as expected/);
   });
 
-  it('outdated firmware is in the first line, and a strict verdict refuses it', () => {
+  it('outdated firmware is refused, and in the first line once the named findings are accepted', () => {
     const line = 'verify out-of-date.quote --at 1782892427 --collateral collateral.json';
     const advisories = ['01010', '01036', '01076', '01079', '01099', '01103', '01111'].map((id) => `INTEL-SA-${id}`);
-    const [first = ''] = dstack('reports/tdx', line).split('\n');
+    const refused = dstack('reports/tdx', line);
+    const [first = ''] = dstack('reports/tdx', `${line} ${/--accept [\w,-]+/.exec(refused)?.[0]}`).split('\n');
     expect(first).toMatch(/^0 GENUINE, firmware OutOfDate \(/);
     expect(first.match(/INTEL-SA-\d+/g)?.toSorted()).toEqual(advisories);
-    expect(dstack('reports/tdx', `${line} --strict`)).toMatch(/^1 REFUSED TCB_STATUS_NOT_ACCEPTED/);
+    expect(refused).toMatch(/^1 REFUSED TCB_STATUS_NOT_ACCEPTED/);
   });
 
   it('a GPU whose chain ends in zeros is the same GPU', () => {

@@ -1,10 +1,13 @@
 // The checks that both entries of the verifier must pass.
 import { fails, same } from './check.mjs';
 
-export const expectedOf = ({ composeHash, osImage }) => ({ composeHash, osImageHash: osImage });
+export const expectedOf = ({ composeHash, osImage, kmsRoot }) => ({
+  composeHash,
+  osImageHash: osImage,
+  kmsRoots: [kmsRoot],
+});
 
 export const optionsOf = ({ recordedSources, knownImages }, { collateral, images, tdxRoot }) => ({
-  strict: true,
   accept: ['simulated'],
   roots: [tdxRoot],
   sources: recordedSources(collateral),
@@ -14,7 +17,7 @@ export const optionsOf = ({ recordedSources, knownImages }, { collateral, images
 export async function checkVerifier(library, given) {
   const verify = (expected) => library.verifyUrl(given.applicationUrl, expected, optionsOf(library, given));
   const { summary } = await verify(expectedOf(given));
-  same('the verdict', summary, 'SIMULATED, application and operating system as expected, connection not checked');
+  same('the verdict', summary, 'SIMULATED, application, operating system and KMS as expected, connection not checked');
   const otherCode = { ...expectedOf(given), composeHash: '00'.repeat(32) };
   await fails('another compose file', () => verify(otherCode), /^COMPOSE_HASH_MISMATCH/);
   await fails('a malformed expect file', () => verify('{"version":1,}'), /line 1, column 13: trailing comma/);

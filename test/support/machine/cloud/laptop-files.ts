@@ -52,6 +52,7 @@ export function laptopAdditions(cas: PublicCas, vsockFolder: string): Required<A
         { '--roots': '$vendors --roots', '--online': VENDOR_OPTIONS, '--strict': '--strict --accept simulated' },
         `export NODE_EXTRA_CA_CERTS=\${NODE_EXTRA_CA_CERTS-${TRUSTED_CAS}}
 if [ -z "\${LAPTOP_DSTACK:-}" ]; then vendors='${VENDOR_OPTIONS}'; fi
+if [ -z "\${LAPTOP_DSTACK:-}" ] && [ "$1" = verify ]; then set -- "$@" --accept simulated; fi
 if [ "$1" = relay ]; then export LD_PRELOAD=${VSOCK.shim} SHIM_LISTEN=${VSOCK.sockets}; fi`,
       ),
     },

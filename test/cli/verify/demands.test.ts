@@ -7,13 +7,14 @@ import { verifyCommand } from '../../../src/cli/verify/definition.js';
 import { collateralWith, formsOf, startMachine, type VerifiableMachine, verify } from '../../support/cli/machines.js';
 import { relayTo, tlsKeyOf } from '../../support/cli/relay.js';
 import { call } from '../../support/running-agent.js';
+import { PLATFORMS } from '../../../src/attestation/tee-variant.js';
 
 type Options = Partial<VerifyCommandOptions>;
 
-/** Exit status and first line of a strict verdict that expects this machine. */
-async function strictly(machine: VerifiableMachine, more: Options = {}, target = machine.url): Promise<string> {
+/** Exit status and first line of a verdict that expects this machine. */
+async function outcomeOf(machine: VerifiableMachine, more: Options = {}, target = machine.url): Promise<string> {
   const { accept = [], ...others } = more;
-  const all = { strict: true, compose: machine.composeFile, osImage: machine.osImage, ...others };
+  const all = { compose: machine.composeFile, osImage: machine.osImage, platform: PLATFORMS, ...others };
   const { status, lines } = await verify(machine, target, { ...all, accept: ['simulated', ...accept] });
   return `${status} ${lines[0] ?? ''}`;
 }
@@ -26,13 +27,13 @@ function saved(machine: VerifiableMachine, name: string, content: string | Uint8
 
 it('demands both application and OS, and that simulated hardware is named', async () => {
   const machine = await startMachine('tdx');
-  expect(await strictly(machine)).toBe('0 SIMULATED, application and operating system as expected');
-  expect(await strictly(machine, { compose: null })).toMatch(/^1 REFUSED EXPECTATION_MISSING: no compose file/);
+  expect(await outcomeOf(machine)).toBe('0 SIMULATED, application and operating system as expected');
+  expect(await outcomeOf(machine, { compose: null })).toMatch(/^1 REFUSED EXPECTATION_MISSING: no compose file/);
   const appId = createHash('sha256').update(readFileSync(machine.composeFile)).digest('hex').slice(0, 40);
-  expect(await strictly(machine, { compose: null, appId })).toMatch(/^1 REFUSED EXPECTATION_MISSING/);
-  expect(await strictly(machine, { osImage: null })).toMatch(/^1 REFUSED EXPECTATION_MISSING: no OS image/);
+  expect(await outcomeOf(machine, { compose: null, appId })).toMatch(/^1 REFUSED EXPECTATION_MISSING/);
+  expect(await outcomeOf(machine, { osImage: null })).toMatch(/^1 REFUSED EXPECTATION_MISSING: no OS image/);
   const { composeFile: compose, osImage } = machine;
-  const { status, lines } = await verify(machine, machine.url, { strict: true, compose, osImage });
+  const { status, lines } = await verify(machine, machine.url, { compose, osImage, accept: [] });
   expect(`${status} ${lines[0]}`).toMatch(/^1 REFUSED SIMULATED_HARDWARE/);
 });
 
@@ -42,33 +43,33 @@ it('demands a challenge, or that the key which stands in for one is named', asyn
   const attest = saved(machine, 'attest.json', forms.get('Attest') ?? '');
   const chain = saved(machine, 'chain.pem', forms.get('a PEM chain') ?? '');
   const refused = /^1 REFUSED EXPECTATION_MISSING: the evidence answers no challenge/;
-  expect(await strictly(machine, {}, attest)).toMatch(refused);
-  expect(await strictly(machine, { accept: ['root-keys,certificate-key'] }, attest)).toMatch(refused);
-  expect(await strictly(machine, { reportData: '01' }, attest)).toMatch(/^0 /);
+  expect(await outcomeOf(machine, {}, attest)).toMatch(refused);
+  expect(await outcomeOf(machine, { accept: ['root-keys,certificate-key'] }, attest)).toMatch(refused);
+  expect(await outcomeOf(machine, { reportData: '01' }, attest)).toMatch(/^0 /);
   const { json } = await call(machine.agent.directory.dstackSock, 'http://localhost/Attest', { report_data: '00' });
   const ofZeros = saved(machine, 'zeros.json', JSON.stringify(json));
-  expect(await strictly(machine, { reportData: '00' }, ofZeros)).toMatch(refused);
-  const { status, lines } = await verify(machine, ofZeros, { reportData: '00' });
-  expect(`${status} ${lines[0]}`).toMatch(/^0 .*challenge not checked/);
-  expect(await strictly(machine, { accept: ['root-keys'] }, chain)).toMatch(refused);
-  expect(await strictly(machine, { accept: ['certificate-key'] }, chain)).toMatch(/^0 .*challenge not checked/);
-  expect(await strictly(machine, {}, `${machine.url}/no/such/page`)).toMatch(refused);
-  expect(await strictly(machine, {}, machine.agent.directory.dstackSock)).toMatch(/^0 /);
+  expect(await outcomeOf(machine, { reportData: '00' }, ofZeros)).toMatch(refused);
+  expect(await outcomeOf(machine, { reportData: '00', accept: ['recording'] }, ofZeros)).toMatch(
+    /^0 .*challenge not checked/,
+  );
+  expect(await outcomeOf(machine, { accept: ['root-keys'] }, chain)).toMatch(refused);
+  expect(await outcomeOf(machine, { accept: ['certificate-key'] }, chain)).toMatch(/^0 .*challenge not checked/);
+  expect(await outcomeOf(machine, {}, `${machine.url}/no/such/page`)).toMatch(refused);
+  expect(await outcomeOf(machine, {}, machine.agent.directory.dstackSock)).toMatch(/^0 /);
 });
 
 it('accepts outdated firmware only with its status and each advisory named', async () => {
   const machine = await startMachine('tdx');
   const collateral = collateralWith(machine, 'OutOfDate', ['INTEL-SA-01010', 'INTEL-SA-01036']);
   const named = 'SIMULATED, firmware OutOfDate (INTEL-SA-01010, INTEL-SA-01036)';
-  expect((await verify(machine, machine.url, { collateral })).lines[0]).toContain(named);
-  const accepting = (...accept: string[]) => strictly(machine, { collateral, accept });
+  const accepting = (...accept: string[]) => outcomeOf(machine, { collateral, accept });
   expect(await accepting()).toMatch(/^1 REFUSED TCB_STATUS_NOT_ACCEPTED/);
   expect(await accepting('INTEL-SA-01010', 'INTEL-SA-01036')).toMatch(/^1 REFUSED TCB_STATUS_NOT_ACCEPTED/);
   expect(await accepting('OutOfDate', 'INTEL-SA-01010')).toMatch(/^1 REFUSED ADVISORY_NOT_ACCEPTED.*01036$/);
   expect(await accepting('OutOfDate', 'INTEL-SA-01010, INTEL-SA-01036')).toContain(`0 ${named}`);
 });
 
-it('is switched on by the expect file, which cannot switch it off', async () => {
+it('ignores strict in an expect file, and adds its accepted firmware', async () => {
   const machine = await startMachine('tdx');
   const collateral = collateralWith(machine, 'SWHardeningNeeded', []);
   const composeHashes = [createHash('sha256').update(readFileSync(machine.composeFile)).digest('hex')];
@@ -78,45 +79,43 @@ it('is switched on by the expect file, which cannot switch it off', async () => 
     return (await verify(machine, machine.url, { expect: path, collateral, ...options })).status;
   };
   const accept = ['simulated'];
-  expect(await statusWith({}, {})).toBe(0);
-  expect(await statusWith({ strict: true }, { accept })).toBe(1);
-  expect(await statusWith({ strict: false }, { strict: true, accept })).toBe(1);
-  expect(await statusWith({ strict: true, accept: ['SWHardeningNeeded'] }, { accept })).toBe(0);
-  expect(await statusWith({}, { accept })).toBe(2);
+  for (const strict of [true, false, undefined]) expect(await statusWith({ strict }, { accept })).toBe(1);
+  expect(await statusWith({ accept: ['SWHardeningNeeded'] }, { accept })).toBe(0);
   expect(await statusWith({ strict: true }, { accept: ['Revoked'] })).toBe(2);
 });
 
 it('on the other platforms, demands what can be had there', async () => {
   const enclave = await startMachine('nitro');
-  expect(await strictly(enclave, { compose: null })).toMatch(/^0 .*firmware not checked/);
-  expect(await strictly(enclave, { compose: null, osImage: 'ab'.repeat(32) })).toMatch(
+  expect(await outcomeOf(enclave, { compose: null })).toMatch(/^0 .*firmware not checked/);
+  expect(await outcomeOf(enclave, { compose: null, osImage: 'ab'.repeat(32) })).toMatch(
     /^1 REFUSED IMAGE_HASH_MISMATCH/,
   );
   const tpm = await startMachine('nitro-tpm');
-  expect(await strictly(tpm)).toMatch(/^1 REFUSED WARNING_NOT_ACCEPTED.*"nitro-tpm"/);
-  expect(await strictly(tpm, { accept: ['nitro-tpm'] })).toMatch(/^0 .*debug mode not checked/);
+  expect(await outcomeOf(tpm, { accept: ['nitro-tpm'], platform: [] })).toMatch(/^1 REFUSED PLATFORM_MISMATCH/);
+  expect(await outcomeOf(tpm)).toMatch(/^1 REFUSED WARNING_NOT_ACCEPTED.*"nitro-tpm"/);
+  expect(await outcomeOf(tpm, { accept: ['nitro-tpm'] })).toMatch(/^0 .*debug mode not checked/);
   const snp = await startMachine('sev-snp');
-  expect(await strictly(snp)).toMatch(/^1 REFUSED TCB_STATUS_NOT_ACCEPTED.*"unchecked-firmware"/);
-  const demands = { strict: true, compose: snp.composeFile, osImage: snp.osImage, accept: ['simulated'] };
-  expect((await verify(snp, snp.url, demands)).lines.at(-1)).toContain('Name a file with the minimum firmware');
-  expect(await strictly(snp, { accept: ['unchecked-firmware'] })).toMatch(/^0 /);
+  expect(await outcomeOf(snp)).toMatch(/^1 REFUSED TCB_STATUS_NOT_ACCEPTED: no minimum firmware/);
+  const demands = { compose: snp.composeFile, osImage: snp.osImage, accept: ['simulated'] };
+  expect((await verify(snp, snp.url, demands)).lines.join()).toContain('--sev-snp-tcb-requirements <file>');
+  expect(await outcomeOf(snp, { accept: ['unchecked-firmware'] })).toMatch(/^0 /);
   const { collateral } = snp.trust;
   writeFileSync(
     String(collateral),
     readFileSync(String(collateral), 'utf8').replaceAll('/Genoa/crl', '/Genoa/withheld'),
   );
-  expect(await strictly(snp, { accept: ['unchecked-firmware'] })).toMatch(/^3 UNDECIDED.*"unchecked-revocation"/);
-  expect(await strictly(snp, { accept: ['unchecked-firmware', 'unchecked-revocation'] })).toMatch(/^0 /);
+  expect(await outcomeOf(snp, { accept: ['unchecked-firmware'] })).toMatch(/^3 UNDECIDED.*revocation list/);
+  expect(await outcomeOf(snp, { accept: ['unchecked-firmware', 'unchecked-revocation'] })).toMatch(/^0 /);
 });
 
 it('names a mismatch before a demand that is not met', async () => {
   const machine = await startMachine('sev-snp');
-  expect(await strictly(machine, { compose: null, appId: '00'.repeat(20) })).toMatch(/^1 REFUSED APP_ID_MISMATCH/);
+  expect(await outcomeOf(machine, { compose: null, appId: '00'.repeat(20) })).toMatch(/^1 REFUSED APP_ID_MISMATCH/);
   const { composeFile: compose, osImage } = machine;
   const { lines } = await verify(machine, machine.url, {
-    strict: true,
     compose,
     osImage,
+    platform: ['sev-snp'],
     accept: ['unchecked-firmware'],
   });
   expect(lines[0]).toMatch(/^REFUSED SIMULATED_HARDWARE/);
@@ -138,12 +137,12 @@ it.each(['--pccs', '--amd-kds', '--nvidia-proxy'])('names %s, and not --online, 
 
 it('checks GPUs over its own challenge only', async () => {
   const machine = await startMachine('tdx', { tls: 'off' }, 2);
-  expect(await strictly(machine, { gpus: '2' })).toMatch(/^0 .*GPUs as expected/);
+  expect(await outcomeOf(machine, { gpus: '2' })).toMatch(/^0 .*GPUs as expected/);
   const challenge = '07'.repeat(32);
   const response = await fetch(`${machine.url}/attestation?gpus=true&challenge=${challenge}`);
   const file = saved(machine, 'answer.json', JSON.stringify({ ...((await response.json()) as object), challenge }));
-  expect(await strictly(machine, { gpus: '2' }, file)).toMatch(/^1 REFUSED EXPECTATION_MISSING/);
-  expect(await strictly(machine, { gpus: '2', challenge }, file)).toMatch(/^0 /);
+  expect(await outcomeOf(machine, { gpus: '2' }, file)).toMatch(/^1 REFUSED EXPECTATION_MISSING/);
+  expect(await outcomeOf(machine, { gpus: '2', challenge }, file)).toMatch(/^0 /);
 });
 
 describe('the connection', () => {
@@ -162,19 +161,23 @@ describe('the connection', () => {
   it("names another machine's key in the first line, and gives no key", async () => {
     const [machine, other] = [await startMachine('tdx'), await startMachine('gcp-tdx')];
     const url = await relayTo(machine, await tlsKeyOf(other));
-    const { status, lines } = await verify(machine, url);
+    const { status, lines } = await verify(machine, url, {
+      compose: machine.composeFile,
+      osImage: machine.osImage,
+      accept: ['simulated', 'forwarded'],
+    });
     expect([status, lines[0]]).toEqual([0, expect.stringMatching(/^SIMULATED, the TLS key is another machine's/)]);
     expect(lines.join('\n')).not.toContain('sha256//');
-    expect(await strictly(machine, {}, url)).toMatch(/^1 REFUSED CONNECTION_NOT_ATTESTED/);
-    expect(await strictly(machine, { accept: ['forwarded'] }, url)).toMatch(/^0 .*the TLS key is another machine's/);
-    expect(await strictly(machine, { accept: ['forwarded'], connection: true }, url)).toMatch(/^1 REFUSED CONNECTION/);
+    expect(await outcomeOf(machine, {}, url)).toMatch(/^1 REFUSED CONNECTION_NOT_ATTESTED/);
+    expect(await outcomeOf(machine, { accept: ['forwarded'] }, url)).toMatch(/^0 .*the TLS key is another machine's/);
+    expect(await outcomeOf(machine, { accept: ['forwarded'], connection: true }, url)).toMatch(/^1 REFUSED CONNECTION/);
   });
 
-  it('can be demanded of a server that attests no key', async () => {
+  it('is demanded of a server that attests no key', async () => {
     const machine = await startMachine('tdx');
     const url = await relayTo(machine, await tlsKeyOf(machine, false));
-    expect(await strictly(machine, {}, url)).toMatch(/^0 .*connection not checked/);
-    expect(await strictly(machine, { connection: true }, url)).toMatch(/^1 REFUSED CONNECTION_NOT_ATTESTED/);
-    expect(await strictly(machine, { connection: true }, machine.agent.directory.dstackSock)).toBe('2 ');
+    expect(await outcomeOf(machine, { accept: ['forwarded'] }, url)).toMatch(/^0 .*connection not checked/);
+    expect(await outcomeOf(machine, {}, url)).toMatch(/^1 REFUSED CONNECTION_NOT_ATTESTED/);
+    expect(await outcomeOf(machine, { connection: true }, machine.agent.directory.dstackSock)).toBe('2 ');
   });
 });

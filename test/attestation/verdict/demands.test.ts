@@ -1,12 +1,12 @@
 import { expect, it } from 'vitest';
 import { WAIVERS } from '../../../src/attestation/verdict/accepted-names.js';
 import type { Asked } from '../../../src/attestation/verdict/rows.js';
-import { strictChecks } from '../../../src/attestation/verdict/strict.js';
+import { unmetDemands, withUnmet } from '../../../src/attestation/verdict/demands.js';
 import type { Check } from '../../../src/attestation/verdict/verdict.js';
 import { check, checksWith, failed } from '../../support/verifier/checks.js';
 
 const refusals = (changed: Check[], accepted: readonly string[] = [], asked: Asked = 'challenge') =>
-  strictChecks(checksWith(changed), accepted, asked)
+  withUnmet(checksWith(changed), unmetDemands({ checks: checksWith(changed), details: {} }, accepted, asked))
     .filter(({ tier }) => tier === 'contraindicated')
     .map(({ refusal }) => refusal?.code);
 const on = (hardware: string): Check => check('hardware', 'affirming', hardware);
@@ -18,6 +18,14 @@ it.each<[string, Check[], string]>([
   ['unchecked-revocation', [check('revocation', 'none')], 'COLLATERAL_UNAVAILABLE'],
   ['nitro-tpm', [check('debug-disabled', 'none')], 'WARNING_NOT_ACCEPTED'],
   ['forwarded', [check('connection', 'warning')], 'CONNECTION_NOT_ATTESTED'],
+  ['forwarded', [check('connection', 'none', 'key-not-attested')], 'CONNECTION_NOT_ATTESTED'],
+  ['forwarded', [check('connection', 'none', 'plain-http')], 'CONNECTION_NOT_ATTESTED'],
+  ['ingress', [check('connection', 'warning', 'key-of-ingress')], 'CONNECTION_NOT_ATTESTED'],
+  ['recording', [OLD], 'EXPECTATION_MISSING'],
+  ['any-application', [check('compose-hash', 'none')], 'EXPECTATION_MISSING'],
+  ['any-os-image', [check('os-image-hash', 'none')], 'EXPECTATION_MISSING'],
+  ['unpinned-kms', [check('kms-root', 'warning', 'c5')], 'EXPECTATION_MISSING'],
+  ['unpinned-kms', [check('kms-root', 'warning')], 'EXPECTATION_MISSING'],
   ['root-keys', [OLD, check('binding', 'affirming', 'KMS root keys')], 'EXPECTATION_MISSING'],
   ['certificate-key', [OLD, check('binding', 'affirming', 'certificate key')], 'EXPECTATION_MISSING'],
   ['development-image', [check('image-type', 'warning')], 'WARNING_NOT_ACCEPTED'],
@@ -33,9 +41,8 @@ it.each<[string, Check[], string]>([
 });
 
 it.each([
-  ['report-data', 'none', 'EXPECTATION_MISSING'],
-  ['compose-hash', 'none', 'EXPECTATION_MISSING'],
-  ['os-image-hash', 'none', 'EXPECTATION_MISSING'],
+  ['platform', 'none', 'PLATFORM_MISMATCH'],
+  ['gcp-project', 'none', 'EXPECTATION_MISSING'],
   ['os-image-hash', 'warning', 'WARNING_NOT_ACCEPTED'],
   ['page-removal-hidden', 'warning', 'WARNING_NOT_ACCEPTED'],
 ] as const)('no name accepts %s with the tier %s', (name, tier, code) => {
@@ -50,7 +57,15 @@ it('refuses matching report data that the verifier did not choose', () => {
 it.each<[string, Check[]]>([
   ['an enclave without a compose file', [on('dstack-nitro-enclave'), check('compose-hash', 'none')]],
   ['firmware that the appraisal has accepted', [check('tcb-status', 'warning'), check('advisories', 'warning')]],
-  ['checks that are optional', [check('image-type', 'none'), check('connection', 'none'), check('app-id', 'none')]],
+  [
+    'checks that are optional',
+    [
+      check('image-type', 'none'),
+      check('connection', 'none', 'not-seen'),
+      check('kms-root', 'none'),
+      check('app-id', 'none'),
+    ],
+  ],
   ["the verifier's own choices", [check('gpus', 'warning'), check('certificate', 'warning'), check('time', 'warning')]],
   ['the debug mode of no machine', [check('hardware', 'none'), check('debug-disabled', 'none')]],
 ])('has nothing against %s', (_, changed) => {

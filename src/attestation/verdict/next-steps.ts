@@ -1,0 +1,74 @@
+// Says what to give so that a second try meets every demand. No step repeats a hash, a root or a project of the evidence,
+// since pasting one would make any machine pass.
+import { isAdvisory, isStatus } from './accepted-names.js';
+import { checkOf, isEnclave, isSevSnp } from './check.js';
+import type { Need, Unmet } from './demands.js';
+import type { Check } from './verdict.js';
+
+/** The inputs of one front end, each as the object of "give". */
+export type InputNames = Readonly<Record<Exclude<Need, 'platform'>, string>> & {
+  readonly platform: (name: string) => string;
+  readonly accept: (names: readonly string[]) => string;
+};
+
+export const LIBRARY_INPUTS: InputNames = {
+  code: 'the expect file as the expected values, or expected.composeHash',
+  image: 'expected.osImageHash',
+  challenge: 'expected.challenge',
+  platform: (name) => `expected.platforms: ["${name}"]`,
+  project: 'expected.gcpProjects',
+  'KMS root': 'expected.kmsRoots',
+  minimum: 'sevSnpTcbRequirements',
+  'revocation list': 'amdCertificates',
+  accept: (names) => `accept: ${JSON.stringify(names)}`,
+};
+
+/** @param checks before any of them was failed for a demand */
+export function nextSteps(checks: readonly Check[], unmet: readonly Unmet[], inputs: InputNames): readonly string[] {
+  const steps = unmet.flatMap(({ need, waiver }) => {
+    if (need === undefined) return [];
+    // Without its code, a verdict says nothing about an application, so no step offers that.
+    const otherwise =
+      waiver === undefined || need === 'code' || need === 'image'
+        ? ''
+        : ` To take the risk of going without, give ${inputs.accept([waiver])}.`;
+    return stepFor(need, checks, inputs) + otherwise;
+  });
+  const risks = [...refusedFirmware(checks), ...unmet.flatMap(({ need, waiver }) => (need ? [] : (waiver ?? [])))];
+  return risks.length === 0
+    ? steps
+    : [...steps, `To take ${risks.length === 1 ? 'this risk' : 'these risks'}, give ${inputs.accept(risks)}.`];
+}
+
+function stepFor(need: Need, checks: readonly Check[], inputs: InputNames): string {
+  const platform = String(checkOf(checks, 'platform').value);
+  switch (need) {
+    case 'code':
+      return `Get the application's expect.json or app-compose.json from its owner, and give ${inputs.code}.`;
+    case 'image':
+      return `Unless the owner's expect.json lists it, get the hash of the ${isEnclave(checks) ? "enclave's" : 'OS'} image from the owner, and give ${inputs.image}.`;
+    case 'challenge':
+      return `Verify the application's address, or give the challenge that you sent for this evidence as ${inputs.challenge}.`;
+    case 'platform':
+      if (platform === 'gcp-tdx')
+        return `If the owner says that the application runs on GCP, get the number of its project from them, and give ${inputs.project}.`;
+      return `If the owner says that the application runs on ${platform}, give ${inputs.platform(platform)}.`;
+    case 'project':
+      return `Get the number of the Google Cloud project from the owner, and give ${inputs.project}.`;
+    case 'KMS root':
+      return `Unless the owner's expect.json lists it, get the root of the KMS (ca_pubkey) from the owner, and give ${inputs['KMS root']}.`;
+    case 'minimum':
+      return `Write the oldest firmware that you accept into a list, and give ${inputs.minimum}.`;
+    case 'revocation list':
+      return `Try again when AMD's key service can be asked, or get AMD's revocation list and give ${inputs['revocation list']}.`;
+  }
+}
+
+/** Intel's status and advisories, if either is refused. No name overrides a minimum for SEV-SNP. */
+function refusedFirmware(checks: readonly Check[]): readonly string[] {
+  if (isSevSnp(checks)) return [];
+  return (['tcb-status', 'advisories'] as const)
+    .map((name) => checkOf(checks, name))
+    .flatMap(({ refusal, value }) => (refusal === null ? [] : [value].flat().map(String)))
+    .filter((name) => isStatus(name) || isAdvisory(name));
+}
