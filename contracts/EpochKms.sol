@@ -18,6 +18,8 @@ contract EpochKms is Kms, Restrictions {
     uint256 private current;
     mapping(uint256 epoch => uint256) private timesPopped;
 
+    event RootEpochRegistered(uint256 indexed epoch, bytes32 hash, bytes ca, bytes k256, string evidenceUrl);
+
     error NoRootEpochRegistered();
     error AppNotRegistered();
     error AppNotDeployed();
@@ -58,6 +60,7 @@ contract EpochKms is Kms, Restrictions {
         else if (kmsInfo.k256.length == 0) kmsInfo = Info(k256, ca, "", "");
         else require(same(string(kmsInfo.ca), string(ca)) && same(string(kmsInfo.k256), string(k256)), "Other keys");
         rootEpoch.push(Root(ca, k256, url, keccak256(bytes.concat(before, keccak256(ca), keccak256(k256)))));
+        emit RootEpochRegistered(latest(), rootEpoch[latest()].hash, ca, k256, url);
     }
 
     function activateRootEpoch(uint256 e, bytes32 hash) external onlyOwner {
