@@ -173,10 +173,11 @@ allowed() {
 # Prints the JSON of `dstack chain check` with these options, provided that its lists are complete.
 _complete_check() {
   local report
-  # The status of the check is about other things.
-  report=$(dstack chain check "$@" --json) || [[ $? == 1 ]] || return
+  # Status 1 is about other things, and the report explains status 3.
+  report=$(dstack chain check "$@" --json) || [[ $? == [13] ]] || return
   # `input` fails if the check has printed nothing.
-  jq -n 'input | if .allowedIsComplete then . else error("the list is not complete: run dstack chain check with these options") end' <<<"$report"
+  jq -n 'input | if .allowedIsComplete then . else
+    error(["the list is not complete", (.checks[]? | select(.status == "failed").says)] | join(": ")) end' <<<"$report"
 }
 
 # all_known <settings>: fails if DstackKms has an application whose id is neither in an .id file nor in the file `strangers`.

@@ -143,6 +143,8 @@ test('the guard after a leak passes only complete lists that have nothing but ne
   await expect(guard(listing(), 'root-1.json missing.json')).rejects.toThrow('missing.json');
   await expect(guard(listing(), 'new.json new.json')).rejects.toThrow('not the file of a root');
   await expect(guard(listing({ isComplete: false }))).rejects.toThrow('the list is not complete');
+  const unsearched = { allowedIsComplete: false, checks: [{ status: 'failed', says: 'too narrow' }] };
+  await expect(guard(JSON.stringify(unsearched))).rejects.toThrow('the list is not complete: too narrow');
   await expect(guard('')).rejects.toThrow('jq: error');
   await expect(guard(listing({ ids: [web, other] }))).rejects.toThrow(`${other} has no .id file`);
   workstation.write('strangers', `${other}\n`);

@@ -20,14 +20,3 @@ export async function delayOf(block: Block, account: Hex): Promise<bigint | null
 export function thresholdOf(block: Block, account: Hex): Promise<bigint | null> {
   return block.probe(account, THRESHOLD);
 }
-
-export async function accountInWords(block: Block, account: Hex | null): Promise<string> {
-  if (account === null) return 'nobody';
-  const kind = await block.accountKind(account);
-  if (kind === 'key') return `${account} (a single key)`;
-  if (kind === 'delegated') return `${account} (a single key, with delegated code)`;
-  const delay = await delayOf(block, account);
-  if (delay !== null) return `${account} (a timelock of ${delay} s)`;
-  const threshold = await thresholdOf(block, account);
-  return `${account} (${threshold === null ? 'a contract' : `a Safe with threshold ${threshold}`})`;
-}

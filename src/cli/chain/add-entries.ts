@@ -1,10 +1,11 @@
 import { CommandError } from '../../lib/errors/command-error.js';
 import { contractFunction, type Hex } from '../../kms/policy/chain/abi.js';
+import { inParallel } from './in-parallel.js';
 import { entryChangeIn, EPOCH_RANGE, ONE_EPOCH } from './known-calls.js';
 import { type ComingRow, comingRows, lapseOf, mayHoldKeys, waitingAddition } from './next-epoch.js';
 import type { ChainOptions } from './options.js';
 import type { Finding, Plan, Step } from './plan.js';
-import { entriesOf, type Entry, isListed, isSameEntry, type Rows } from './rows.js';
+import { entriesOf, type Entry, isListed, isSameEntry, type Rows, rowsBetween } from './rows.js';
 
 /** Earlier epochs in which a new entry is looked for. */
 const EARLIER_ROWS = 16n;
@@ -55,10 +56,7 @@ async function pastOf(plan: Plan, { contract, current }: Rows, entry: Entry, was
   const own = changes.filter((change) => isSameEntry(entry, change));
   if (own.some(({ adds, epoch }) => adds && epoch === current)) return 'current row';
   if (wasEarlier || own.length > 0) return 'earlier rows';
-  if (gap === null) return 'none';
-  const doubt = `may have been revoked after a leak, since ${contract} was not searched ${gap}`;
-  plan.note('warning', entry.list.name, `${entry.value} ${doubt}`);
-  return 'unknown';
+  return gap === null ? 'none' : 'unknown';
 }
 
 /** A return to an earlier version has the same words as an old job after a leak, so only the signers can tell them apart. */
@@ -114,11 +112,10 @@ async function compareEarlierRows(
     value,
   } = entry;
   const loss = WITHOUT_EARLIER[option];
-  const [listed, unlisted] = [new Array<bigint>(), new Array<bigint>()];
-  for (let earlier = row > EARLIER_ROWS ? row - EARLIER_ROWS : 0n; earlier < row; earlier++) {
-    const isThere = await plan.view.head.probe(contract, isListed(entry, earlier));
-    if (isThere !== null) (isThere ? listed : unlisted).push(earlier);
-  }
+  const earlier = rowsBetween(row > EARLIER_ROWS ? row - EARLIER_ROWS : 0n, row - 1n);
+  const found = await inParallel(earlier, (one) => plan.view.head.probe(contract, isListed(entry, one)));
+  const listed = earlier.filter((_, index) => found[index] === true);
+  const unlisted = earlier.filter((_, index) => found[index] === false);
   if (option === 'composeHash' && isChosen && listed.length > 0)
     plan.note(
       'warning',

@@ -1,5 +1,6 @@
 // Finds the entries that a contract allows now. Its lists cannot be enumerated, so its events name the candidates.
 import type { Hex } from '../../kms/policy/chain/abi.js';
+import { inParallel } from './in-parallel.js';
 import { entryChangeIn, isNameMarker } from './known-calls.js';
 import type { Plan } from './plan.js';
 import { asOption, type Entry, isListed, isSameEntry, optionOf, type Rows } from './rows.js';
@@ -30,22 +31,24 @@ export async function listAllowed(plan: Plan, { kind, contract, hasEpochs }: Row
     .flatMap(({ data }) => entryChangeIn(data) ?? [])
     .filter(({ adds }) => adds);
   const candidates = new Map<string, Entry>([...added, ...waiting].map((entry) => [asOption(entry), entry]));
+  const additions = Map.groupBy(added, asOption);
+  const own = [...candidates.values()].filter(({ list, value }) => list.kind === kind && !isNameMarker(value));
+  const found = await inParallel(own, async (entry) => {
+    const past = additions.get(asOption(entry)) ?? [];
+    const listed = await inParallel(new Set(past.map(({ epoch }) => epoch)), async (epoch) =>
+      (await plan.view.head.probe(contract, isListed(entry, epoch))) === true ? [Number(epoch)] : [],
+    );
+    return { entry, epochs: listed.flat().sort((a, b) => a - b), firstBlock: past[0]?.block ?? null };
+  });
   const entries: AllowedEntry[] = [];
-  for (const entry of candidates.values()) {
+  for (const { entry, epochs, firstBlock } of found) {
     const { list, value } = entry;
-    if (list.kind !== kind || isNameMarker(value)) continue;
-    const epochs: number[] = [];
-    const additions = added.filter((one) => isSameEntry(entry, one));
-    for (const epoch of new Set(additions.map((one) => one.epoch)))
-      if ((await plan.view.head.probe(contract, isListed(entry, epoch))) === true) epochs.push(Number(epoch));
-    epochs.sort((a, b) => a - b);
     if (epochs.length > 0)
       plan.note('ok', 'allows', `${list.name} ${value}${hasEpochs ? ` in ${kind} epoch ${epochs.join(', ')}` : ''}`);
     if (epochs.length > 0 || waiting.some((one) => isSameEntry(entry, one)))
-      entries.push({ option: optionOf(list), value, epochs, firstBlock: additions[0]?.block ?? null });
+      entries.push({ option: optionOf(list), value, epochs, firstBlock });
   }
-  if (gap !== null) plan.note('warning', 'allows', `perhaps more, since ${contract} was not searched ${gap}`);
   const timelocks = await plan.timelocks.governing(contract);
-  const isComplete = gap === null && timelocks.every((timelock) => timelock.gap === null);
+  const isComplete = gap === null && plan.newer.length === 0 && timelocks.every((timelock) => timelock.gap === null);
   return { entries, isComplete, ...(kind === 'root' && { applications }) };
 }

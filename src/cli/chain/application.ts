@@ -1,6 +1,7 @@
 import { CommandError } from '../../lib/errors/command-error.js';
 import { appEpochFindings, type KeyHistory } from '../../kms/reports/key-history.js';
 import { contractFunction, type Hex } from '../../kms/policy/chain/abi.js';
+import type { View } from '../../kms/policy/chain/block.js';
 import { APP, KMS } from '../../kms/policy/chain/functions.js';
 import { anyMachineCall } from '../../kms/policy/chain/requests.js';
 import { addEntries } from './add-entries.js';
@@ -37,7 +38,7 @@ export async function registerApp(
   const appId = exists ? options.appId : await findOrCreateApp(plan, kms, options);
   plan.appId = appId;
   if (appId === undefined) return;
-  if (!(await isApplication(plan, appId)))
+  if (!(await isApplication(plan.view, appId)))
     return plan.note('failed', 'application', `${appId} is not the contract of an application; ${WHERE_ID}`);
   if (await plan.lacks(kms.contract, KMS.registeredApps(appId), 'application', appId))
     plan.add('anybody', kms.contract, 'registerApp(address)', appId);
@@ -75,7 +76,7 @@ export async function registerApp(
 }
 
 /** One with rules of its own may refuse any machine, also by reverting with a reason. DstackKms answers too. */
-async function isApplication({ view: { head, config } }: Plan, appId: Hex): Promise<boolean> {
+export async function isApplication({ head, config }: View, appId: Hex): Promise<boolean> {
   if (appId === config.kmsContract) return false;
   const answer = await head.call(appId, anyMachineCall(appId));
   if (answer.kind === 'returned' || (answer.kind === 'reverted' && answer.reason !== '')) return true;

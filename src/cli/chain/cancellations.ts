@@ -1,13 +1,18 @@
 // An operation that a timelock has scheduled never expires, so each withdrawal cancels those that would undo it.
-import { contractFunction, type Hex } from '../../kms/policy/chain/abi.js';
+import type { Hex } from '../../kms/policy/chain/abi.js';
 import { describeCall, describeWaiting } from './describe.js';
-import { ACTIVATE_ROOT, ANY_DEVICE, entryChangeIn, type RawCall, REGISTER_ROOT, selectorOf } from './known-calls.js';
+import {
+  ACTIVATE_ROOT,
+  ALLOW_ANY_DEVICE,
+  entryChangeIn,
+  type RawCall,
+  REGISTER_ROOT,
+  selectorOf,
+} from './known-calls.js';
 import type { ChainOptions } from './options.js';
 import type { Plan } from './plan.js';
 import { entriesOf, type Rows } from './rows.js';
 import type { Timelock, WaitingOperation } from './timelock.js';
-
-const ALLOW_ANY_DEVICE = contractFunction(ANY_DEVICE)(true).data;
 
 /**
  * Any call that names a revoked entry counts, unless it is known to leave the entry out of the closed epochs.
@@ -16,7 +21,11 @@ const ALLOW_ANY_DEVICE = contractFunction(ANY_DEVICE)(true).data;
 export function cancelAdditions(plan: Plan, options: ChainOptions, last?: bigint): Promise<void> {
   const { kmsContract } = plan.view.config;
   const valuesOf = (kind: Rows['kind']): Hex[] => entriesOf({ kind }, options).map(({ value }) => value);
-  const ofApp = [...valuesOf('app'), ...(options.anyDevice === true ? [ALLOW_ANY_DEVICE] : [])];
+  // The permission for any device would let a revoked one in too.
+  const ofApp = [
+    ...valuesOf('app'),
+    ...(options.anyDevice === true || options.device !== undefined ? [ALLOW_ANY_DEVICE] : []),
+  ];
   const revoked = [
     { contract: kmsContract, values: valuesOf('root') },
     ...(options.appId === undefined ? [] : [{ contract: options.appId, values: ofApp }]),

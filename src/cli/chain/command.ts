@@ -1,13 +1,14 @@
 import { CommandError } from '../../lib/errors/command-error.js';
-import { ZERO_ADDRESS } from '../../kms/policy/chain/abi.js';
+import { type Hex, ZERO_ADDRESS } from '../../kms/policy/chain/abi.js';
 import { Chain } from '../../kms/policy/chain/chain.js';
 import { KMS } from '../../kms/policy/chain/functions.js';
 import { reviewChain } from '../../kms/policy/chain/review.js';
 import type { CommandResult } from '../command-result.js';
 import { addEntries } from './add-entries.js';
-import { type AllowedEntries, listAllowed } from './allowed-entries.js';
-import { registerApp, revokeApp } from './application.js';
+import { listAllowed } from './allowed-entries.js';
+import { isApplication, registerApp, revokeApp } from './application.js';
 import { cancelAdditions, cancelRoot } from './cancellations.js';
+import type { EventReader } from './event-reader.js';
 import { readSafeFile } from './explain.js';
 import { type Inputs, readInputs } from './inputs.js';
 import { NO_IMPLEMENTATION, registerImplementation } from './new-application.js';
@@ -17,6 +18,7 @@ import type { ChainAction, ChainOptions } from './options.js';
 import { checkOwner } from './owners.js';
 import { Plan, usingChain } from './plan.js';
 import { unwrittenPlatformRules } from './platforms.js';
+import { type ProgressOutput, withProgress } from './progress.js';
 import { removeEntries } from './remove-entries.js';
 import { report, reportOnFile } from './report.js';
 import { activateRoot, compareRoots, registerRoots, warnOfStranded, withdrawRoot } from './roots.js';
@@ -30,25 +32,32 @@ export async function runChainCommand(
   action: ChainAction,
   options: ChainOptions,
   environment: NodeJS.ProcessEnv,
+  progress?: ProgressOutput,
 ): Promise<CommandResult> {
   const inputs = await readInputs(action, options, environment);
   const batch = options.explain === undefined ? null : await readSafeFile(options.explain);
-  return usingChain(new Chain(inputs.config, { environment, waitMs: RATE_LIMIT_MS }), async (chain) => {
+  const chain = new Chain(inputs.config, { environment, waitMs: RATE_LIMIT_MS });
+  const run = async (events: EventReader): Promise<CommandResult> => {
     const review = action === 'check' && batch === null ? await reviewChain(chain) : null;
-    return atNewestBlock(chain, async (view) => {
-      const plan = new Plan(view, chain.quorum, options.appId);
+    return atNewestBlock(chain, async (view, findNewer) => {
+      const plan = new Plan(view, chain.quorum, events, options.appId);
       if (batch !== null) return kmsRows(plan).then(() => reportOnFile(plan, batch));
+      plan.newer = await findNewer();
       if (review !== null) plan.note('ok', 'contract', review.summary);
       for (const warning of review?.warnings ?? []) plan.note('warning', 'endpoint', warning);
       if (action === 'check') {
-        await check(plan, options, inputs);
-        return report(action, plan, options, await allowedUnlessNamed(plan, options));
+        const listed = await contractToList(plan, options);
+        // The contract's events are searched beside those of its timelock.
+        await Promise.all([check(plan, options, inputs), listed && plan.historyOf(listed)]);
+        const rows = listed && (await (options.appId === undefined ? kmsRows(plan) : appRows(plan, listed)));
+        return report(action, plan, options, rows && (await listAllowed(plan, rows)));
       }
       if (action === 'revoke') await revoke(plan, options);
       else await register(plan, options, inputs, action);
       return report(action, plan, options, null);
     });
-  });
+  };
+  return usingChain(chain, () => withProgress(chain, run, progress));
 }
 
 async function check(plan: Plan, options: ChainOptions, inputs: Inputs): Promise<void> {
@@ -68,12 +77,12 @@ async function check(plan: Plan, options: ChainOptions, inputs: Inputs): Promise
   if (plan.appId !== undefined) await checkOwner(plan, 'app owner', plan.appId);
 }
 
-/** All that the application allows, or without one DstackKms; null if the options ask about single entries. */
-async function allowedUnlessNamed(plan: Plan, options: ChainOptions): Promise<AllowedEntries | null> {
+/** The application, or without one DstackKms; null if the options ask about single entries. */
+async function contractToList({ view }: Plan, options: ChainOptions): Promise<Hex | null> {
   const { osImage, mrAggregated, kmsDevice, composeHash, device, newApp, appId } = options;
   if ((osImage ?? mrAggregated ?? kmsDevice ?? composeHash ?? device ?? newApp) !== undefined) return null;
-  if (appId === undefined) return listAllowed(plan, await kmsRows(plan));
-  return plan.appId === undefined ? null : listAllowed(plan, await appRows(plan, plan.appId));
+  if (appId === undefined) return view.config.kmsContract;
+  return (await isApplication(view, appId)) ? appId : null;
 }
 
 async function lookAhead(plan: Plan, rows: Rows, options: ChainOptions): Promise<void> {

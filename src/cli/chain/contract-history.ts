@@ -2,14 +2,15 @@
 // contracts cannot enumerate their lists or their applications.
 import { type Hex, keccak, ZERO_HASH } from '../../kms/policy/chain/abi.js';
 import type { Block } from '../../kms/policy/chain/block.js';
-import type { Quorum } from '../../kms/policy/chain/quorum.js';
-import { addressIn, type ChainEvent, eventsIn, searchEvents } from './events.js';
+import type { EventReader } from './event-reader.js';
+import { addressIn, type ChainEvent } from './events.js';
 import { type List, LISTS } from './known-calls.js';
 
 export const APP_DEPLOYED = keccak('AppDeployedViaFactory(address,address)');
 const APP_REGISTERED = keccak('AppRegistered(address)');
 const OWNER_CHANGED = keccak('OwnershipTransferred(address,address)');
 const EPOCH_CHANGED = keccak('EpochPolicyChanged(bytes32,bytes32,uint256,bool)');
+const ROOT_REGISTERED = keccak('RootEpochRegistered(uint256,bytes32,bytes,bytes,string)');
 const BY_POLICY = new Map(LISTS.map((list) => [keccak(list.policy), list]));
 /** The events of epoch 0, and of contracts without epochs. */
 const BY_EVENT = new Map(
@@ -17,7 +18,7 @@ const BY_EVENT = new Map(
     ['Added', 'Removed'].map((verb) => [keccak(`${list.setter}${verb}(bytes32)`), { list, adds: verb === 'Added' }]),
   ),
 );
-const KINDS = [OWNER_CHANGED, APP_DEPLOYED, APP_REGISTERED, EPOCH_CHANGED, ...BY_EVENT.keys()];
+const KINDS = [OWNER_CHANGED, APP_DEPLOYED, APP_REGISTERED, EPOCH_CHANGED, ROOT_REGISTERED, ...BY_EVENT.keys()];
 
 export interface PastChange {
   readonly list: List;
@@ -40,27 +41,32 @@ export interface ContractHistory {
   readonly deployments: readonly Deployment[];
   /** Every id that DstackKms knows, whoever has made its contract. */
   readonly applications: readonly Hex[];
-  /** Where other events may be; null if there are no others. */
+  /** The epochs for which a root was ever registered. */
+  readonly rootEpochs: readonly bigint[];
+  /** Says why there may be other events; null if there are none. */
   readonly gap: string | null;
 }
 
-export async function readHistory(head: Block, quorum: Quorum, address: Hex): Promise<ContractHistory> {
-  const filter = { address, kinds: KINDS };
-  const { events, gap } = await searchEvents(quorum, filter, head.header.number, (page) => page.some(isFirstOwner));
+export async function readHistory(head: Block, reader: EventReader, address: Hex): Promise<ContractHistory> {
+  const hasCreation = (page: readonly ChainEvent[]): boolean => page.some(isFirstOwner);
+  const { events, gap } = await reader.search({ address, kinds: KINDS, head: head.header.number, hasCreation });
   const deployments = events
     .filter(({ topics }) => topics[0] === APP_DEPLOYED)
     .map((event) => ({ appId: addressIn(event.topics[1]), deployer: addressIn(event.topics[2]), event }));
   const registered = events.filter(({ topics }) => topics[0] === APP_REGISTERED).map(({ data }) => addressIn(data));
   const applications = [...new Set([...registered, ...deployments.map(({ appId }) => appId)])];
-  return { changes: events.flatMap(changesIn), deployments, applications, gap };
+  const rootEpochs = events.flatMap(({ topics: [kind, epoch = ZERO_HASH] }) =>
+    kind === ROOT_REGISTERED ? [BigInt(epoch)] : [],
+  );
+  return { changes: events.flatMap(changesIn), deployments, applications, rootEpochs, gap };
 }
 
 /** The owner and the entries with which the factory made an application. @throws PolicyError */
 export async function readCreation(
-  quorum: Quorum,
+  reader: EventReader,
   { appId, event: { block, index } }: Deployment,
 ): Promise<{ readonly owner: Hex; readonly entries: readonly PastChange[] }> {
-  const inBlock = await eventsIn(quorum, { address: appId, kinds: KINDS }, block, block);
+  const inBlock = await reader.inBlock({ address: appId, kinds: KINDS }, block);
   const events = inBlock.filter((event) => event.index < index);
   return { owner: addressIn(events.find(isFirstOwner)?.topics[2]), entries: events.flatMap(changesIn) };
 }

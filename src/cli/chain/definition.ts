@@ -8,7 +8,7 @@ const HELP = `
 Nothing is sent or signed. The output is a shell script; its arguments go to Foundry's cast:
   dstack chain register -c kms.toml --os-image <hash> > send.sh && sh send.sh --rpc-url <url> --ledger
 
-Exit status: 0 done, 1 something failed (check: or is missing or pending), 2 used wrongly, 3 the chain could not be asked.`;
+Exit status: 0 done, 1 something failed (check: or is missing or pending), 2 used wrongly, 3 the chain could not be asked or searched.`;
 
 const hashes = (text: string, before: readonly string[] = []) => [...new Set([...before, bytes(32)(text)])];
 
@@ -19,7 +19,7 @@ export function chainCommand(): Command {
       addRootEvidenceOptions(
         withAdditions(
           subcommand('check', 'check endpoints, owners, root keys and the given entries, and list the waiting changes'),
-        ).option('--explain <file>', "only say what this file for Safe's Transaction Builder would do"),
+        ).option('--explain <file>', "only say what this file with a Safe's transactions would do"),
       ),
     )
     .addCommand(

@@ -4,6 +4,7 @@ import type { Block } from '../../kms/policy/chain/block.js';
 import { APP, KMS } from '../../kms/policy/chain/functions.js';
 import { accountOf, delayOf } from './accounts.js';
 import { callInWords, type CallWords, type ContractKind, unknownCall } from './call-words.js';
+import { inParallel } from './in-parallel.js';
 import type { RawCall } from './known-calls.js';
 import { type Proposal, stateOf, type WaitingOperation } from './timelock.js';
 
@@ -74,10 +75,8 @@ export async function describeCall(scope: Scope, { to, value, data }: RawCall): 
   return { to, value: String(value), data, says: `${name}: ${action}`, concern: isUnderstood ? concern : 'unknown' };
 }
 
-export async function describeCalls(scope: Scope, { calls }: Pick<Proposal, 'calls'>): Promise<readonly Change[]> {
-  const changes: Change[] = [];
-  for (const call of calls) changes.push(await describeCall(scope, call));
-  return changes;
+export function describeCalls(scope: Scope, { calls }: Pick<Proposal, 'calls'>): Promise<readonly Change[]> {
+  return inParallel(calls, (call) => describeCall(scope, call));
 }
 
 export async function describeWaiting(

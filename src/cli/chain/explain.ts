@@ -8,7 +8,7 @@ import { terminalIo } from '../terminal-io.js';
 import type { CallWords } from './call-words.js';
 import { type Change, describeCall, describeCalls, type Scope, targetOf, utc } from './describe.js';
 import { argumentsOf, type RawCall } from './known-calls.js';
-import { MAX_BATCH_BYTES, readBatch, type SafeBatch } from './safe-batch.js';
+import { MAX_BATCH_BYTES, readBatch, type SafeFile } from './safe-batch.js';
 import { CANCEL, idOf, type OperationState, proposalIn, stateOf, type Timelocks } from './timelock.js';
 import type { Role } from './transactions.js';
 
@@ -20,7 +20,7 @@ export interface Explanation extends CallWords {
 }
 
 /** @throws CommandError USAGE */
-export async function readSafeFile(path: string): Promise<SafeBatch> {
+export async function readSafeFile(path: string): Promise<SafeFile> {
   const bytes = await readInput(path, terminalIo(), MAX_BATCH_BYTES).catch((error: unknown) => {
     throw new CommandError('USAGE', messageChain(error));
   });

@@ -1,6 +1,6 @@
 // The functions that change a policy (notes/kms.md section 17, notes/epochs.md section 9.5), read from call data.
 import * as AbiParameters from 'ox/AbiParameters';
-import { type AbiValue, type Hex, keccak } from '../../kms/policy/chain/abi.js';
+import { type AbiValue, contractFunction, type Hex, keccak } from '../../kms/policy/chain/abi.js';
 
 /** A call as the chain sees it. Addresses and data are in lower case. */
 export interface RawCall {
@@ -64,6 +64,7 @@ export const ACTIVATE_ROOT = 'activateRootEpoch(uint256,bytes32)';
 export const WITHDRAW_ROOT = 'popRootEpoch(uint256,bytes32)';
 export const ADVANCE_APP = 'advanceAppEpoch(uint256)';
 export const ANY_DEVICE = 'setAllowAnyDevice(bool)';
+export const ALLOW_ANY_DEVICE = contractFunction(ANY_DEVICE)(true).data;
 export const UPGRADE = 'upgradeToAndCall(address,bytes)';
 
 const ENTRY_FUNCTIONS = new Map(
@@ -91,12 +92,35 @@ export function argumentsOf(signature: string, data: Hex): readonly AbiValue[] |
 export function decodeExactly(types: string, data: Hex): readonly AbiValue[] | null {
   if (types === '') return data === '0x' ? [] : null;
   const parameters: AbiParameters.AbiParameters = AbiParameters.from(types);
+  if (endOfValues(parameters, Buffer.from(data.slice(2), 'hex'), 0) > data.length / 2 - 1) return null;
   try {
     const values = AbiParameters.decode(parameters, data, { checksumAddress: false });
     return AbiParameters.encode(parameters, values) === data ? (values as readonly AbiValue[]) : null;
   } catch {
     return null;
   }
+}
+
+/**
+ * Follows the usual encoding, in which each value begins where the one before it ends. Offsets that overlap would let a
+ * small input decode to a huge value. Every tuple of the known functions has a dynamic member.
+ * @returns the offset after the values; Infinity for any other encoding
+ */
+function endOfValues(parameters: readonly AbiParameters.Parameter[], bytes: Buffer, start: number): number {
+  const numberAt = (at: number): number =>
+    at + 32 > bytes.length ? Infinity : Number(`0x${bytes.toString('hex', at, at + 32)}`);
+  let end = start + 32 * parameters.length;
+  for (const [index, parameter] of parameters.entries()) {
+    const { type } = parameter;
+    if (!/^(bytes|string|tuple)$|\[]$/.test(type)) continue;
+    const length = numberAt(end);
+    if (numberAt(start + 32 * index) !== end - start || length > bytes.length) return Infinity;
+    if ('components' in parameter) end = endOfValues(parameter.components, bytes, end);
+    else if (type.endsWith('[]'))
+      end = endOfValues(new Array<AbiParameters.Parameter>(length).fill({ type: type.slice(0, -2) }), bytes, end + 32);
+    else end += 32 + 32 * Math.ceil(length / 32);
+  }
+  return end;
 }
 
 export function entryChangeIn(data: Hex): EntryChange | null {

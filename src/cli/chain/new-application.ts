@@ -1,11 +1,13 @@
 // Creates an application once. The factory is open to anybody and takes no salt, so a later run has to recognise the
 // contract among those of strangers.
-import { contractFunction, type Hex, keccak, ZERO_ADDRESS, ZERO_HASH } from '../../kms/policy/chain/abi.js';
+import { contractFunction, type Hex, ZERO_ADDRESS, ZERO_HASH } from '../../kms/policy/chain/abi.js';
 import { APP, KMS } from '../../kms/policy/chain/functions.js';
 import { readBytes, readCall } from '../../kms/policy/chain/votes.js';
-import { accountInWords, accountOf } from './accounts.js';
+import { accountOf } from './accounts.js';
 import { APP_DEPLOYED, type Deployment, readCreation } from './contract-history.js';
-import { addressIn, AT_ONCE } from './events.js';
+import { HAS_ROLE, ownerInWords, ownershipOf, PROPOSER } from './control.js';
+import { addressIn } from './events.js';
+import { inParallel } from './in-parallel.js';
 import { LISTS, nameMarker, UPGRADE } from './known-calls.js';
 import type { ChainOptions } from './options.js';
 import type { Plan } from './plan.js';
@@ -18,11 +20,8 @@ export const NO_IMPLEMENTATION =
 export const WHERE_ID = `the id is the second topic of the event AppDeployedViaFactory (${APP_DEPLOYED.slice(0, 10)}…) in the receipt`;
 
 const SUBJECT = 'application';
-/** The newest applications that are examined, with one request each. */
-const MAX_APPS = 1_000;
 const NAMED_APPS = 3;
 const SET_IMPLEMENTATION = 'setAppImplementation(address)';
-const HAS_ROLE = contractFunction<[Hex, Hex], boolean>('hasRole(bytes32,address)', 'bool');
 const REQUIRES_TCB = contractFunction<[], boolean>('requireTcbUpToDate()', 'bool')();
 /** Where an ERC-1967 proxy keeps the address of its implementation. */
 const IMPLEMENTATION_SLOT = '0x360894a13ba1a3210667c828492db98dca3e2076cc3735a920a3ca505d382bbc';
@@ -82,13 +81,15 @@ export async function findOrCreateApp(plan: Plan, kms: Rows, options: ChainOptio
       `you have made this application as ${found}; deploy the machine with that id`,
     );
   if (found !== undefined) {
-    const present = await accountInWords(head, await accountOf(head, found, 'owner'));
+    const present = ownerInWords((await ownershipOf(head, plan.timelocks, found)).owner);
     const another = isNamed ? '' : '; for another one, give --new-app';
     plan.note('ok', 'application id', `${found} exists already, and belongs to ${present}${another}`);
     if (!(await plan.view.confirmed.hasCode(found)))
       plan.note('warning', 'application id', 'put it into no image until it is confirmed, since it may still change');
     return found;
   }
+  if ((await plan.historyOf(kms.contract)).gap !== null || plan.newer.length > 0)
+    return fail('it may exist already, so none is created; if you know its id, give that as --app-id');
   plan.note('missing', SUBJECT, `a new contract, owned by ${owner}`);
   const rest = isNamed && (composeHash.length > 0 || devices.length > 1) ? ' and adds the other entries' : '';
   plan.note(
@@ -109,18 +110,11 @@ export async function findOrCreateApp(plan: Plan, kms: Rows, options: ChainOptio
  * owner made is preferred, and then the oldest.
  */
 async function findApp(plan: Plan, kmsContract: Hex, wanted: Wanted): Promise<Hex | undefined> {
-  const { deployments, gap } = await plan.historyOf(kmsContract);
-  const examined = deployments.slice(-MAX_APPS);
-  const unseen = gap ?? (examined.length < deployments.length ? `beyond its newest ${MAX_APPS} applications` : null);
-  const [byOwner, byOthers, alike] = [new Array<Hex>(), new Array<Hex>(), new Array<Hex>()];
-  for (let start = 0; start < examined.length; start += AT_ONCE) {
-    const some = examined.slice(start, start + AT_ONCE);
-    const verdicts = await Promise.all(some.map((one) => judge(plan, one, wanted)));
-    for (const [index, { appId }] of some.entries()) {
-      const verdict = verdicts[index] ?? 'other';
-      if (verdict !== 'other') ({ byOwner, byOthers, alike })[verdict].push(appId);
-    }
-  }
+  const { deployments } = await plan.historyOf(kmsContract);
+  const verdicts = await inParallel(deployments, (one) => judge(plan, one, wanted));
+  const idsOf = (verdict: (typeof verdicts)[number]): Hex[] =>
+    deployments.filter((_, index) => verdicts[index] === verdict).map(({ appId }) => appId);
+  const [byOwner, byOthers, alike] = [idsOf('byOwner'), idsOf('byOthers'), idsOf('alike')];
   const [found, ...copies] = [...byOwner, ...byOthers];
   const named = (ids: readonly Hex[]): string =>
     `${ids.slice(0, NAMED_APPS).join(', ')}${ids.length > NAMED_APPS ? ' and more' : ''}`;
@@ -133,12 +127,6 @@ async function findApp(plan: Plan, kmsContract: Hex, wanted: Wanted): Promise<He
       SUBJECT,
       `${named(alike)} began with another owner, device or rule, and may be a stranger's. Give --app-id only if you made it`,
     );
-  if (unseen !== null)
-    plan.note(
-      'warning',
-      SUBJECT,
-      `if you have made it already, send nothing and give its --app-id, since DstackKms was not searched ${unseen}`,
-    );
   return undefined;
 }
 
@@ -147,7 +135,7 @@ async function judge(
   deployment: Deployment,
   wanted: Wanted,
 ): Promise<'byOwner' | 'byOthers' | 'alike' | 'other'> {
-  const { owner, entries } = await readCreation(plan.quorum, deployment);
+  const { owner, entries } = await readCreation(plan.events, deployment);
   const valuesIn = (list: Entry['list']): Hex[] =>
     entries.flatMap((entry) => (entry.list === list ? [entry.value] : []));
   if ((valuesIn(VERSIONS)[0] ?? ZERO_HASH) !== wanted.compose) return 'other';
@@ -161,10 +149,7 @@ async function judge(
 /** The owner of DstackKms counts too, since it can get every key in any case. */
 async function speaksFor({ view: { head, config } }: Plan, deployer: Hex, appOwner: Hex): Promise<boolean> {
   for (const owner of [appOwner, await accountOf(head, config.kmsContract, 'owner')])
-    if (
-      owner === deployer ||
-      (owner !== null && (await head.probe(owner, HAS_ROLE(keccak('PROPOSER_ROLE'), deployer))) === true)
-    )
+    if (owner === deployer || (owner !== null && (await head.probe(owner, HAS_ROLE(PROPOSER, deployer))) === true))
       return true;
   return false;
 }

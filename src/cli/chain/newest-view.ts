@@ -1,4 +1,5 @@
 // A command reads many values and events that must fit together, so it needs one block (spec/chain.md section 2.6).
+import { settledSoon } from '../../lib/async/settled-soon.js';
 import { Block, type View } from '../../kms/policy/chain/block.js';
 import type { Chain } from '../../kms/policy/chain/chain.js';
 import type { Endpoint } from '../../kms/policy/chain/endpoint.js';
@@ -12,21 +13,39 @@ interface Report {
   readonly tagged: Header;
 }
 
+/** Names each endpoint that knows blocks after the view, which the others may be hiding. */
+export type FindNewer = () => Promise<readonly string[]>;
+
 /**
  * Runs `read` on the newest block, on which a quorum agrees. Only there does the absence of an entry mean anything.
  * @throws PolicyError BACKEND_CHAIN_UNAVAILABLE, and what `read` throws
  */
-export function atNewestBlock<T>(chain: Chain, read: (view: View) => Promise<T>): Promise<T> {
-  return chain.retrying(async () => read(await newestView(chain)));
+export function atNewestBlock<T>(chain: Chain, read: (view: View, findNewer: FindNewer) => Promise<T>): Promise<T> {
+  return chain.retrying(async () => {
+    const { config, voters } = chain;
+    const asked = await settledSoon(
+      voters.map(async (voter): Promise<Report> => ({ endpoint: voter.endpoint, ...(await voter.findHeaders()) })),
+      config.quorum,
+      config.timeoutMs,
+    );
+    const reports = asked.flatMap((one) => (one?.status === 'fulfilled' ? [one.value] : []));
+    const failures = asked.flatMap((one) => (one?.status === 'rejected' ? [(one.reason as Error).message] : []));
+    const view = await newestView(chain, reports, failures);
+    return read(view, () => newerThan(view.head.header, reports));
+  });
 }
 
-async function newestView(chain: Chain): Promise<View> {
-  const { config, quorum, voters, now } = chain;
-  const asked = await Promise.allSettled(
-    voters.map(async (voter): Promise<Report> => ({ endpoint: voter.endpoint, ...(await voter.findHeaders()) })),
-  );
-  const reports = asked.flatMap((one) => (one.status === 'fulfilled' ? [one.value] : []));
-  const failures = asked.flatMap((one) => (one.status === 'rejected' ? [(one.reason as Error).message] : []));
+/** An endpoint counts only if its chain has that block too. */
+async function newerThan({ number, hash }: Header, reports: readonly Report[]): Promise<readonly string[]> {
+  const ahead = reports.filter(({ head }) => head.number > number);
+  const headers = await Promise.allSettled(ahead.map(({ endpoint }) => headerAt(endpoint, number)));
+  return ahead
+    .filter((_, index) => headers[index]?.status === 'fulfilled' && headers[index].value.hash === hash)
+    .map(({ endpoint, head }) => `${endpoint.origin} is at block ${head.number}, but a quorum only at block ${number}`);
+}
+
+async function newestView(chain: Chain, reports: readonly Report[], failures: readonly string[]): Promise<View> {
+  const { config, quorum, now } = chain;
   const header = await newestHeader(reports, config.quorum);
   if (header === null) throw quorum.missed('the newest block', [...laggards(reports), ...failures]);
 

@@ -1,5 +1,6 @@
 // The epochs that are about to become current. Their lists begin empty.
 import type { Hex } from '../../kms/policy/chain/abi.js';
+import { inParallel } from './in-parallel.js';
 import {
   ADVANCE_APP,
   argumentsOf,
@@ -56,28 +57,31 @@ function registrationOf({ kind, contract }: Rows, entry: Entry, row: bigint): st
 export async function warnOfLapses(plan: Plan, rows: Rows, options: ChainOptions): Promise<void> {
   const { kind, contract, current } = rows;
   const next = current + 1n;
-  const { changes, gap } = await plan.historyOf(contract);
+  const { changes } = await plan.historyOf(contract);
   const waiting = (await plan.waitingCalls(contract)).flatMap(({ data }) => entryChangeIn(data) ?? []);
-  const seen = new Set(entriesOf(rows, options).map(asOption));
-  for (const entry of [...changes, ...waiting]) {
-    const { list, value } = entry;
-    if (list.kind !== kind || isNameMarker(value) || seen.has(asOption(entry))) continue;
-    seen.add(asOption(entry));
+  const named = entriesOf(rows, options).map(asOption);
+  const others = [
+    ...new Map<string, Entry>([...changes, ...waiting].map((entry) => [asOption(entry), entry])).values(),
+  ].filter((entry) => entry.list.kind === kind && !isNameMarker(entry.value) && !named.includes(asOption(entry)));
+  const found = await inParallel(others, async (entry) => {
     const has = async (row: bigint): Promise<boolean> =>
       (await plan.view.head.probe(contract, isListed(entry, row))) === true;
+    const [isInCurrent, isInNext] = await Promise.all([has(current), has(next)]);
+    return { entry, isInCurrent, isInNext };
+  });
+  for (const { entry, isInCurrent, isInNext } of found) {
+    const { list, value } = entry;
     const waits = async (row: bigint): Promise<boolean> =>
       (await waitingAddition(plan, contract, entry, row)) !== undefined;
     const isRevoked = waiting.some((one) => !one.adds && isSameEntry(entry, one) && reaches(one, current));
     const warn = (text: string): void => plan.note('warning', list.name, `${value} ${text}`);
-    if (await has(next)) {
+    if (isInNext) {
       if (options.activate === true && mayHoldKeys(entry))
         warn(`is in ${kind} epoch ${next} too, and gets its keys; revoke it first if it has had leaked keys`);
-    } else if (isRevoked || !((await has(current)) || (await waits(current)))) continue;
+    } else if (isRevoked || !(isInCurrent || (await waits(current)))) continue;
     else if (await waits(next)) warn(`is still waiting for ${kind} epoch ${next}; execute that before the activation`);
     else warn(lapseOf(rows, entry, next));
   }
-  if (gap !== null)
-    plan.note('warning', 'next epoch', `other entries may lapse, since ${contract} was not searched ${gap}`);
 }
 
 /** Words the warning about an entry that a coming row lacks. The text follows the entry's value. */

@@ -6,8 +6,9 @@ import { PolicyError } from '../../lib/errors/policy-error.js';
 import { CommandError } from '../../lib/errors/command-error.js';
 import { type ContractHistory, readHistory } from './contract-history.js';
 import type { Scope } from './describe.js';
+import type { EventReader } from './event-reader.js';
 import type { EntryChange, RawCall } from './known-calls.js';
-import { Timelocks, type WaitingOperation } from './timelock.js';
+import { type Operation, Timelocks, type WaitingOperation } from './timelock.js';
 
 export interface Finding {
   /** `missing` and `listed` come with a transaction; `pending` waits for confirmation. */
@@ -37,6 +38,7 @@ export interface Step {
 export class Plan {
   readonly view: View;
   readonly quorum: Quorum;
+  readonly events: EventReader;
   readonly timelocks: Timelocks;
   readonly findings: Finding[] = [];
   readonly steps: Step[] = [];
@@ -46,12 +48,15 @@ export class Plan {
   readonly cancellations: { readonly timelock: Hex; readonly id: Hex }[] = [];
   /** The application that was named or found. */
   appId: Hex | undefined;
+  /** The endpoints that know later blocks than the view, in words. */
+  newer: readonly string[] = [];
   readonly #histories = new Map<Hex, Promise<ContractHistory>>();
 
-  constructor(view: View, quorum: Quorum, appId: Hex | undefined) {
+  constructor(view: View, quorum: Quorum, events: EventReader, appId: Hex | undefined) {
     this.view = view;
     this.quorum = quorum;
-    this.timelocks = new Timelocks(view.head, quorum);
+    this.events = events;
+    this.timelocks = new Timelocks(view.head, events);
     this.appId = appId;
   }
 
@@ -74,18 +79,26 @@ export class Plan {
     this.asked.calls.push({ to, value: 0n, data: contractFunction(signature)(...args).data });
   }
 
-  /** The calls to a contract that wait in its timelocks, the oldest first. */
-  async waitingCalls(contract: Hex): Promise<readonly { readonly operation: WaitingOperation; readonly data: Hex }[]> {
+  /** The calls to a contract that its timelocks have ever scheduled, the oldest first. */
+  async scheduledCalls(contract: Hex): Promise<readonly { readonly operation: Operation; readonly data: Hex }[]> {
     return (await this.timelocks.governing(contract))
-      .flatMap(({ waiting }) => waiting)
+      .flatMap(({ operations }) => operations)
       .flatMap((operation) =>
         operation.calls.flatMap(({ to, data }) => (to === contract ? [{ operation, data }] : [])),
       );
   }
 
+  /** Those of them that are waiting. */
+  async waitingCalls(contract: Hex): Promise<readonly { readonly operation: WaitingOperation; readonly data: Hex }[]> {
+    return (await this.scheduledCalls(contract)).flatMap(({ operation, data }) =>
+      operation.state === 'waiting' ? [{ operation, data }] : [],
+    );
+  }
+
   /** Notes that there is nothing to take back, which is `ok` only if no unseen operation can change that. */
   async noteAbsence(contract: Hex, subject: string, says: string): Promise<void> {
-    const isKnown = (await this.timelocks.governing(contract)).every(({ gap }) => gap === null);
+    const isKnown =
+      this.newer.length === 0 && (await this.timelocks.governing(contract)).every(({ gap }) => gap === null);
     this.note(
       isKnown ? 'ok' : 'warning',
       subject,
@@ -94,9 +107,17 @@ export class Plan {
   }
 
   historyOf(contract: Hex): Promise<ContractHistory> {
-    const history = this.#histories.get(contract) ?? readHistory(this.view.head, this.quorum, contract);
+    const history = this.#histories.get(contract) ?? readHistory(this.view.head, this.events, contract);
     this.#histories.set(contract, history);
     return history;
+  }
+
+  /** Describes each search that the command needed, and that failed. */
+  async gaps(): Promise<readonly string[]> {
+    const histories = [...this.#histories].map(async ([address, history]) => ({ address, ...(await history) }));
+    return [...(await this.timelocks.known()), ...(await Promise.all(histories))].flatMap(({ address, gap }) =>
+      gap === null ? [] : [`${address} was not searched completely: ${gap}`],
+    );
   }
 
   /** Notes what a getter says about an entry. @returns true when the entry has to be added */

@@ -1,9 +1,11 @@
 import { CommandError } from '../../lib/errors/command-error.js';
 import { contractFunction, type Hex, ZERO_HASH } from '../../kms/policy/chain/abi.js';
-import { entryChangeIn, EPOCH_RANGE } from './known-calls.js';
+import { listAllowed } from './allowed-entries.js';
+import { inParallel } from './in-parallel.js';
+import { ALLOW_ANY_DEVICE, entryChangeIn, EPOCH_RANGE } from './known-calls.js';
 import type { ChainOptions } from './options.js';
 import { ownRules, type Plan } from './plan.js';
-import { entriesOf, type Entry, isListed, isSameEntry, type Rows } from './rows.js';
+import { entriesOf, type Entry, isListed, isSameEntry, type Rows, rowsBetween } from './rows.js';
 
 const MAX_ROWS = 1024n;
 
@@ -14,19 +16,27 @@ const MAX_ROWS = 1024n;
 export async function removeEntries(plan: Plan, rows: Rows, options: ChainOptions, last = rows.last): Promise<void> {
   const { kind, contract: to, hasEpochs, current } = rows;
   if (last > MAX_ROWS) throw new CommandError('REFUSED', `${to} has more than ${MAX_ROWS} epochs`);
-  for (const entry of entriesOf(rows, options)) {
+  const entries = entriesOf(rows, options);
+  const cells = entries.flatMap((entry) => rowsBetween(0n, last).map((row) => isListed(entry, row)));
+  const answers = await inParallel(cells, (cell) => plan.view.head.probe(to, cell));
+  let hasStranger = false;
+  for (const entry of entries) {
     const {
       list: { name, setter },
       value,
     } = entry;
     plan.asked.entries.push({ ...entry, to, adds: false, epochs: hasEpochs ? { first: 0n, last } : null });
-    const found: (boolean | null)[] = [];
-    for (let row = 0n; row <= last; row++) found.push(await plan.view.head.probe(to, isListed(entry, row)));
+    const found = answers.splice(0, Number(last) + 1);
     const epochs = found.flatMap((isThere, row) => (isThere === true ? [BigInt(row)] : []));
     if (found.includes(null)) plan.note('failed', name, ownRules(to));
     else if (epochs.length === 0 && (await isAboutToBeListed(plan, to, entry, last < rows.last ? last : null)))
       plan.note('warning', name, `${value} is not listed yet, but will be unless the cancellation is sent`);
-    else if (epochs.length === 0)
+    else if (epochs.length === 0 && !(await wasEverAllowed(plan, to, entry, options))) {
+      const isSure = (await plan.gaps()).length === 0 && plan.newer.length === 0;
+      const fact = isSure ? `was never listed in ${to}, so nothing is revoked` : `was not found in ${to}`;
+      plan.note('failed', name, `${value} ${fact}; compare it, and the contract, with what is allowed`);
+      hasStranger = true;
+    } else if (epochs.length === 0)
       await plan.noteAbsence(
         to,
         name,
@@ -48,6 +58,22 @@ export async function removeEntries(plan: Plan, rows: Rows, options: ChainOption
       } else remove(0n, last);
     }
   }
+  if (hasStranger && (await listAllowed(plan, rows)).entries.length === 0)
+    plan.note('warning', 'allows', `no entry of ${to} was found`);
+}
+
+/** Tells a repeated revocation from a mistaken one. A registration that was cancelled counts too. */
+async function wasEverAllowed(plan: Plan, contract: Hex, entry: Entry, { anyDevice }: ChainOptions): Promise<boolean> {
+  const isDevice = entry.list.option === 'device';
+  // A device need not be listed to get keys, while any is allowed.
+  if (isDevice && anyDevice === true) return true;
+  const isAddition = (change: (Entry & { readonly adds: boolean }) | null): boolean =>
+    change?.adds === true && isSameEntry(entry, change);
+  const wasScheduled = (await plan.scheduledCalls(contract)).some(
+    ({ operation, data }) =>
+      isAddition(entryChangeIn(data)) || (isDevice && data === ALLOW_ANY_DEVICE && operation.state !== 'done'),
+  );
+  return wasScheduled || (await plan.historyOf(contract)).changes.some(isAddition);
 }
 
 /** @param last the last row that counts; null for all */

@@ -8,17 +8,21 @@ import type { AllowedEntries } from './allowed-entries.js';
 import type { Concern } from './call-words.js';
 import { castScript } from './cast-script.js';
 import { describeWaiting, type WaitingChange } from './describe.js';
-import { type Explanation, explainCall } from './explain.js';
+import { explainCall } from './explain.js';
+import { inParallel } from './in-parallel.js';
+import { checkMultiSend } from './multi-send.js';
 import { vetoOf } from './operations.js';
 import type { ChainAction, ChainOptions } from './options.js';
 import type { Plan } from './plan.js';
-import type { SafeBatch } from './safe-batch.js';
+import type { SafeFile } from './safe-batch.js';
 import { hasFilesBefore, type SafeFiles, writeSafeFiles } from './safe-files.js';
 import { idOf } from './timelock.js';
 import { isBlocked, type Transaction, transactionsOf } from './transactions.js';
 
 const NO_FILES: SafeFiles = { files: [], batches: [], removed: [], others: [] };
 const STATUS: Readonly<Record<Concern, string>> = { routine: '', control: 'warning', unknown: 'failed' };
+const WIDER_SEARCH =
+  'run this again, or in place of --config give --contract, --chain-id and the --rpc-url of providers that search more blocks at once';
 const AFTER_REVOCATION = [
   '# Once a revocation has run, the instances that it refuses keep the keys they have until they restart.',
   `# ${LOSE_MUTUAL_TLS}`,
@@ -35,6 +39,8 @@ export async function report(
   const planned = await transactionsOf(plan);
   const origin = { command: commandId(action, plan, options), block: plan.view.head.header.number };
   if (action !== 'revoke') await heedVetoes(plan, planned, options.safe, origin.command);
+  const { waiting, isComplete } = await readWaiting(action, plan);
+  const isBlind = await noteUnseen(plan, action === 'revoke' && planned.length > 0);
   const hasFailed = findings.some(({ status }) => status === 'failed');
   // Part of a revocation is worth sending. Part of a registration is not.
   const transactions = hasFailed && action !== 'revoke' ? [] : planned;
@@ -44,16 +50,13 @@ export async function report(
       'timelock',
       'keys are released until the execution; run this again afterwards, in case an epoch was added',
     );
-  const { waiting, isComplete } = await readWaiting(action, plan);
   const own = new Set(transactions.flatMap(({ operation }) => (operation === null ? [] : [idOf(operation.proposal)])));
   const shown = waiting.filter(({ id }) => action === 'check' || own.has(id));
-  const safe = options.safe === undefined ? NO_FILES : writeSafeFiles(options.safe, transactions, chainId, origin);
+  // No failure writes a file. A refused registration removes those of its earlier runs, which must not be imported.
+  const path = isBlind || (hasFailed && action === 'revoke') ? undefined : options.safe;
+  const safe = path === undefined ? NO_FILES : writeSafeFiles(path, transactions, chainId, origin);
   const ok = action === 'check' ? findings.every(({ status }) => status === 'ok' || status === 'warning') : !hasFailed;
-  const isDone =
-    !hasFailed &&
-    transactions.length === 0 &&
-    !findings.some(({ status }) => status === 'missing') &&
-    (isComplete || action !== 'revoke');
+  const isDone = !hasFailed && transactions.length === 0 && !findings.some(({ status }) => status === 'missing');
   return {
     text: [
       ...comments([
@@ -61,7 +64,7 @@ export async function report(
         ...shown.flatMap(waitingRows),
       ]),
       ...(action === 'revoke' && transactions.length > 0 && refusesApplications(options) ? AFTER_REVOCATION : []),
-      ...fileLines(safe),
+      ...(path === options.safe ? fileLines(safe) : ['# No file was written.']),
       ...castScript(transactions, chainId),
       ...(action === 'check' || !isDone ? [] : ['# Nothing is left to send.']),
     ],
@@ -89,8 +92,20 @@ export async function report(
       done: isDone,
       appId: plan.appId ?? null,
     },
-    status: ok ? 0 : 1,
+    status: isBlind ? 3 : ok ? 0 : 1,
   };
+}
+
+/**
+ * @param isUrgent the command has a revocation to send, which one endpoint's word must not stop
+ * @returns true if the command could not see all that it needs
+ */
+async function noteUnseen(plan: Plan, isUrgent: boolean): Promise<boolean> {
+  const gaps = await plan.gaps();
+  for (const gap of gaps) plan.note('failed', 'events', `${gap}; ${WIDER_SEARCH}`);
+  for (const newer of plan.newer)
+    plan.note(isUrgent ? 'warning' : 'failed', 'endpoint', `${newer}; run this again when the others have caught up`);
+  return gaps.length > 0 || (plan.newer.length > 0 && !isUrgent);
 }
 
 /** False for a revocation of KMSs alone, and for one in retired root epochs. */
@@ -125,7 +140,6 @@ async function heedVetoes(
   }
 }
 
-/** Also notes what was not seen. */
 async function readWaiting(
   action: ChainAction,
   plan: Plan,
@@ -135,19 +149,15 @@ async function readWaiting(
     scope.kmsContract,
     ...(scope.appId === undefined ? [] : [scope.appId]),
   );
-  const waiting: WaitingChange[] = [];
-  for (const { address, gap, waiting: operations } of timelocks) {
-    for (const operation of operations) waiting.push(await describeWaiting(scope, address, operation));
-    if (gap !== null)
-      plan.note(
-        'warning',
-        'timelock',
-        `${address} was not searched for waiting operations ${gap}. Others may be waiting: in place of --config, give --contract, --chain-id and the --rpc-url of a provider that searches any range of blocks`,
-      );
-    else if (operations.length === 0 && action === 'check')
+  const isNewest = plan.newer.length === 0;
+  for (const { address, gap, waiting } of timelocks)
+    if (action === 'check' && isNewest && gap === null && waiting.length === 0)
       plan.note('ok', 'timelock', `nothing is waiting in ${address}`);
-  }
-  return { waiting, isComplete: timelocks.every(({ gap }) => gap === null) };
+  const operations = timelocks.flatMap(({ address, waiting }) => waiting.map((operation) => ({ address, operation })));
+  return {
+    waiting: await inParallel(operations, ({ address, operation }) => describeWaiting(scope, address, operation)),
+    isComplete: isNewest && timelocks.every(({ gap }) => gap === null),
+  };
 }
 
 function waitingRows({ id, when, changes }: WaitingChange): string[][] {
@@ -182,10 +192,13 @@ function commandId(action: ChainAction, { view: { config } }: Plan, options: Cha
 }
 
 /** The status is 1 unless the file is for this chain and every call in it was understood. */
-export async function reportOnFile(plan: Plan, { chainId: fileChain, calls }: SafeBatch): Promise<CommandResult> {
+export async function reportOnFile(
+  plan: Plan,
+  { chainId: fileChain, calls, delegates }: SafeFile,
+): Promise<CommandResult> {
   const { chainId } = plan.view.config;
-  const explained: Explanation[] = [];
-  for (const call of calls) explained.push(await explainCall(plan.scope, plan.timelocks, call));
+  for (const delegate of new Set(delegates)) await checkMultiSend(plan, delegate);
+  const explained = await inParallel(calls, (call) => explainCall(plan.scope, plan.timelocks, call));
   if (fileChain !== BigInt(chainId))
     plan.note(
       'failed',

@@ -4,10 +4,11 @@ import type { Hex } from '../../kms/policy/chain/abi.js';
 import { KMS } from '../../kms/policy/chain/functions.js';
 import { generationAt } from '../../kms/policy/chain/kms-contract.js';
 import { demandListedMaker } from '../shared/evidence/listed-maker.js';
+import { inParallel } from './in-parallel.js';
 import { ACTIVATE_ROOT, argumentsOf, REGISTER_ROOT, WITHDRAW_ROOT } from './known-calls.js';
 import type { ChainOptions } from './options.js';
 import type { Plan } from './plan.js';
-import { listedIn, type Rows } from './rows.js';
+import { listedIn, type Rows, rowsBetween } from './rows.js';
 
 /** Public keys: SubjectPublicKeyInfo of the CA, and the compressed secp256k1 point. */
 interface Roots {
@@ -144,8 +145,15 @@ export function warnOfStranded(plan: Plan, { apps, extent }: KeyHistory): void {
 /** Takes back the registration of a root that was never current. Its lists are emptied with it. */
 export async function withdrawRoot(plan: Plan, rows: Rows, epoch: bigint): Promise<void> {
   const { contract, hasEpochs, current, last, rootCount } = rows;
-  if (hasEpochs ? epoch >= rootCount : epoch > last)
-    return plan.noteAbsence(contract, SUBJECT, `root epoch ${epoch} is not registered`);
+  if (hasEpochs ? epoch >= rootCount : epoch > last) {
+    const absence = `root epoch ${epoch} is not registered`;
+    if (await wasEverProposed(plan, rows, epoch)) return plan.noteAbsence(contract, SUBJECT, absence);
+    return plan.note(
+      'failed',
+      SUBJECT,
+      `${absence}, and no registration of it was found; the newest root epoch is ${last}`,
+    );
+  }
   if (epoch <= current) throw new CommandError('REFUSED', `root epoch ${epoch} has been activated, and stays`);
   if (epoch !== last) throw new CommandError('REFUSED', `withdraw root epoch ${last} first`);
   const [, k256, , hash] = await plan.view.head.read(contract, KMS.rootEpoch(epoch));
@@ -153,15 +161,22 @@ export async function withdrawRoot(plan: Plan, rows: Rows, epoch: bigint): Promi
   plan.add('owner', contract, WITHDRAW_ROOT, epoch, hash);
 }
 
+/** Tells a repeated withdrawal from a mistaken one. A registration names no epoch, and takes the next one. */
+async function wasEverProposed(plan: Plan, { contract, rootCount }: Rows, epoch: bigint): Promise<boolean> {
+  const unexecuted = (await plan.scheduledCalls(contract)).filter(
+    ({ operation, data }) => operation.state !== 'done' && argumentsOf(REGISTER_ROOT, data) !== null,
+  );
+  return epoch < rootCount + BigInt(unexecuted.length) || (await plan.historyOf(contract)).rootEpochs.includes(epoch);
+}
+
 /** By epoch. Before any is registered, `kmsInfo` stands for epoch 0. */
 async function publishedRoots({ view }: Plan): Promise<readonly Roots[]> {
   const { head, config } = view;
   const { rootCount } = await generationAt(view, head);
-  const roots: Roots[] = [];
-  for (let epoch = 0n; epoch < rootCount; epoch++) {
+  const roots = await inParallel(rowsBetween(0n, BigInt(rootCount) - 1n), async (epoch) => {
     const [ca, k256] = await head.read(config.kmsContract, KMS.rootEpoch(epoch));
-    roots.push({ ca, k256 });
-  }
+    return { ca, k256 };
+  });
   if (rootCount > 0) return roots;
   const [k256, ca] = await head.read(config.kmsContract, KMS.kmsInfo);
   return k256 === '0x' ? [] : [{ ca, k256 }];

@@ -57,6 +57,11 @@ export async function listedIn({ head, config }: View, epoch: number, options: C
   return listed;
 }
 
+/** Both ends are included. */
+export function rowsBetween(first: bigint, last: bigint): readonly bigint[] {
+  return Array.from({ length: Number(last - first) + 1 }, (_, index) => first + BigInt(index));
+}
+
 export function entriesOf({ kind }: Pick<Rows, 'kind'>, options: ChainOptions): readonly Entry[] {
   return LISTS.filter((list) => list.kind === kind).flatMap((list) =>
     (options[list.option] ?? []).map((value) => ({ list, value })),

@@ -4,6 +4,7 @@ import { isJsonObject } from '../../lib/encoding/json-fields.js';
 import { FormatError, tryRead } from '../../lib/errors/format-error.js';
 import { type Hex, keccak } from '../../kms/policy/chain/abi.js';
 import type { RawCall } from './known-calls.js';
+import { callsOfMultiSend } from './multi-send.js';
 
 const MAX_TRANSACTIONS = 500;
 export const MAX_BATCH_BYTES = 1024 * 1024;
@@ -11,6 +12,11 @@ export const MAX_BATCH_BYTES = 1024 * 1024;
 export interface SafeBatch {
   readonly chainId: bigint;
   readonly calls: readonly RawCall[];
+}
+
+export interface SafeFile extends SafeBatch {
+  /** The contracts to which the Safe would delegate a `multiSend`. Its calls are among the others. */
+  readonly delegates: readonly Hex[];
 }
 
 /** Tells a later run whether a file is its own, and what the earlier run could know. */
@@ -42,23 +48,42 @@ export function originOfBatch(bytes: Uint8Array): Origin | null {
 }
 
 /** Reads only what the Safe would send. Names and descriptions are the author's claims. @throws FormatError */
-export function readBatch(bytes: Uint8Array): SafeBatch {
+export function readBatch(bytes: Uint8Array): SafeFile {
   const batch = readJson(bytes);
   const { chainId, transactions } = isJsonObject(batch) ? batch : {};
   if (!Array.isArray(transactions) || transactions.length === 0)
     throw new FormatError("has no transactions, so it is not a file of Safe's Transaction Builder");
   if (transactions.length > MAX_TRANSACTIONS) throw new FormatError(`has more than ${MAX_TRANSACTIONS} transactions`);
+  const read = transactions.map((one: unknown, index) =>
+    readTransaction(one, `has a transaction (number ${index + 1})`),
+  );
+  const calls = read.flatMap((one) => one.calls);
+  if (calls.length > MAX_TRANSACTIONS) throw new FormatError(`has more than ${MAX_TRANSACTIONS} calls`);
   return {
     chainId: wholeNumber(chainId, 'has a chainId that'),
-    calls: transactions.map((one: unknown, index) => readTransaction(one, `has a transaction (number ${index + 1})`)),
+    calls,
+    delegates: read.flatMap((one) => one.delegates),
   };
 }
 
-function readTransaction(transaction: unknown, subject: string): RawCall {
-  const { to, value, data = null, contractMethod = null, operation = 0 } = isJsonObject(transaction) ? transaction : {};
+function readTransaction(transaction: unknown, subject: string): Omit<SafeFile, 'chainId'> {
+  const fields = isJsonObject(transaction) ? transaction : {};
+  const { operation = 0, gasPrice = 0 } = fields;
+  const call = readCall(fields, subject);
+  if (gasPrice !== 0 && gasPrice !== '0')
+    throw new FormatError(`${subject} with a gasPrice, which makes the Safe pay somebody`);
+  if (operation === 0 || operation === '0') return { calls: [call], delegates: [] };
+  const calls = (operation === 1 || operation === '1') && call.value === 0n ? callsOfMultiSend(call.data) : null;
+  if (calls === null) throw new FormatError(`${subject} that is not a plain call, and no multiSend of plain calls`);
+  return { calls, delegates: [call.to] };
+}
+
+function readCall(
+  { to, value, data = null, contractMethod = null }: Readonly<Record<string, unknown>>,
+  subject: string,
+): RawCall {
   if (typeof to !== 'string' || !/^0x[\da-fA-F]{40}$/.test(to))
     throw new FormatError(`${subject} whose "to" is not an address`);
-  if (operation !== 0 && operation !== '0') throw new FormatError(`${subject} that is not a plain call`);
   // The site uses the data wherever there are any. Otherwise it encodes the method by rules of its own.
   const hasData = data !== null && data !== '';
   if (!hasData && contractMethod !== null)

@@ -3,9 +3,10 @@ import { keccak_256 } from '@noble/hashes/sha3.js';
 import { hex } from '../../lib/encoding/hex.js';
 import { type AbiValue, type Call, contractFunction, type Hex, keccak, ZERO_HASH } from '../../kms/policy/chain/abi.js';
 import type { Block } from '../../kms/policy/chain/block.js';
-import type { Quorum } from '../../kms/policy/chain/quorum.js';
 import { accountOf, delayOf } from './accounts.js';
-import { addressIn, type ChainEvent, searchEvents } from './events.js';
+import type { EventReader } from './event-reader.js';
+import { addressIn, type ChainEvent } from './events.js';
+import { inParallel } from './in-parallel.js';
 import { argumentsOf, decodeExactly, type RawCall } from './known-calls.js';
 
 const SINGLE = 'address,uint256,bytes,bytes32,bytes32';
@@ -47,59 +48,78 @@ export interface Timelock {
   /** All that were found, the oldest first. */
   readonly operations: readonly Operation[];
   readonly waiting: readonly WaitingOperation[];
-  /** Where other operations may be; null if there are no others. */
+  /** Every role that was ever given. */
+  readonly grants: readonly { readonly role: Hex; readonly account: Hex }[];
+  /** Says why there may be other operations and roles; null if there are none. */
   readonly gap: string | null;
 }
 
 /** The timelocks at one block. Each is read once. */
 export class Timelocks {
   readonly #head: Block;
-  readonly #quorum: Quorum;
+  readonly #reader: EventReader;
   readonly #byAccount = new Map<Hex, Promise<Timelock | null>>();
 
-  constructor(head: Block, quorum: Quorum) {
+  constructor(head: Block, reader: EventReader) {
     this.#head = head;
-    this.#quorum = quorum;
+    this.#reader = reader;
   }
 
   /** null unless the account is a timelock. */
   at(account: Hex): Promise<Timelock | null> {
-    const timelock = this.#byAccount.get(account) ?? readTimelock(this.#head, this.#quorum, account);
+    const timelock = this.#byAccount.get(account) ?? readTimelock(this.#head, this.#reader, account);
     this.#byAccount.set(account, timelock);
     return timelock;
   }
 
   /** Those that own these contracts, or have been offered the ownership. */
   async governing(...contracts: readonly Hex[]): Promise<readonly Timelock[]> {
-    const found = new Set<Timelock>();
-    for (const contract of contracts)
-      for (const role of ['owner', 'pendingOwner'] as const) {
-        const account = await accountOf(this.#head, contract, role);
-        const timelock = account === null ? null : await this.at(account);
-        if (timelock !== null) found.add(timelock);
-      }
-    return [...found];
+    const roles = contracts.flatMap((one) => [
+      accountOf(this.#head, one, 'owner'),
+      accountOf(this.#head, one, 'pendingOwner'),
+    ]);
+    const accounts = new Set((await Promise.all(roles)).filter((account) => account !== null));
+    return (await inParallel(accounts, (account) => this.at(account))).filter((timelock) => timelock !== null);
+  }
+
+  /** Those that were asked for so far. */
+  async known(): Promise<readonly Timelock[]> {
+    return (await Promise.all(this.#byAccount.values())).filter((timelock) => timelock !== null);
   }
 }
 
-async function readTimelock(head: Block, quorum: Quorum, address: Hex): Promise<Timelock | null> {
+async function readTimelock(head: Block, reader: EventReader, address: Hex): Promise<Timelock | null> {
   const delay = await delayOf(head, address);
   if (delay === null) return null;
-  const filter = { address, kinds: Object.values(EVENTS) };
-  const found = await searchEvents(quorum, filter, head.header.number, (events) => hasCreation(address, events));
-  const executed = new Set(found.events.flatMap(({ topics: [kind, id] }) => (kind === EVENTS.executed ? [id] : [])));
-  const blocks = new Map(found.events.map(({ topics: [, id], block }) => [id, block]));
-  const { proposals, isWhole } = proposalsIn(found.events);
-  const operations: Operation[] = [];
-  for (const [id, proposal] of proposals)
-    operations.push({
-      ...proposal,
-      id,
-      block: blocks.get(id) ?? 0,
-      ...(executed.has(id) ? { state: 'done' } : await stateOf(head, address, id)),
-    });
+  const { events, shown, gap } = await reader.search({
+    address,
+    kinds: Object.values(EVENTS),
+    head: head.header.number,
+    hasCreation: (page) => hasCreation(address, page),
+  });
+  const executed = new Set(events.flatMap(({ topics: [kind, id] }) => (kind === EVENTS.executed ? [id] : [])));
+  const blocks = new Map(events.map(({ topics: [, id], block }) => [id, block]));
+  const { proposals, isWhole } = proposalsIn(events);
+  // One provider's word is enough for an operation that waits, since its id is the hash of its calls.
+  const unconfirmed = new Map(
+    shown.flatMap((own) =>
+      [...proposalsIn(own).proposals].filter(([id, one]) => !proposals.has(id) && idOf(one) === id),
+    ),
+  );
+  const found = await inParallel([...proposals, ...unconfirmed], async ([id, proposal]): Promise<Operation> => ({
+    ...proposal,
+    id,
+    block: blocks.get(id) ?? 0,
+    ...(executed.has(id) ? { state: 'done' } : await stateOf(head, address, id)),
+  }));
+  const operations = found.filter(({ id, state }) => state === 'waiting' || proposals.has(id));
   const waiting = operations.filter((operation) => operation.state === 'waiting');
-  return { address, delay, operations, waiting, gap: found.gap ?? (isWhole ? null : 'in events that cannot be read') };
+  const grants = shown
+    .flat()
+    .flatMap(({ topics: [kind, role = ZERO_HASH, account = ZERO_HASH] }) =>
+      kind === EVENTS.role ? [{ role, account: addressIn(account) }] : [],
+    );
+  return { address, delay, operations, waiting, grants, gap: gap ?? (isWhole ? null : 'some events cannot be read') };
 }
 
 /** The constructor makes the timelock its own administrator, and changes the delay from 0. */

@@ -25,7 +25,7 @@ it.each(['old', 'epochs'] as const)('check lists what %s contracts allow, with w
 
   // Both were first allowed by one operation.
   await propose('register', { appId, composeHash: [filled(2)] }, 'again');
-  const { allowed } = (await run('check', { appId })) as { allowed?: { value: string; firstBlock: number }[] };
+  const { allowed } = await run('check', { appId });
   const firstBlockOf = (hash: string) => allowed?.find(({ value }) => value === hash)?.firstBlock;
   expect(firstBlockOf(filled(2))).toBe(firstBlockOf(filled(3)));
 });
@@ -44,7 +44,13 @@ it('does not call a list complete whose contract shows no creation', async () =>
   const copy = filled(0xab, 20);
   await chain.rpc('anvil_setCode', copy, await chain.rpc('eth_getCode', APP_ID, 'latest'));
   await governance.passDelay();
-  expect(await run('check', { appId: copy })).toMatchObject({ allowed: [], allowedIsComplete: false });
+  const { status, output } = await run('check', { appId: copy });
+  expect([status, output]).toEqual([1, expect.stringMatching(/^# warning +app owner +an UNKNOWN owner/m)]);
+  // With the slot of its implementation, the proxy is an application.
+  const slot = '0x360894a13ba1a3210667c828492db98dca3e2076cc3735a920a3ca505d382bbc';
+  await chain.rpc('anvil_setStorageAt', copy, slot, await chain.rpc('eth_getStorageAt', APP_ID, slot, 'latest'));
+  await governance.passDelay();
+  expect(await run('check', { appId: copy })).toMatchObject({ status: 3, allowed: [], allowedIsComplete: false });
 });
 
 it('under a new DstackKms, signers can read changes of the old one and of its applications', async () => {

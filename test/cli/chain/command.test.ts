@@ -113,7 +113,10 @@ it("goes through OpenZeppelin's timelock, by cast and by Safe batches", { timeou
   expect((await run('check', {})).output).not.toMatch(/^cast/m);
   await wait();
   await send('check', {});
-  expect(await run('check', {})).toMatchObject(says(0, '(a timelock of 3600 s)'));
+  const { status, output: owners } = await run('check', {});
+  expect(status).toBe(0);
+  expect(owners).toMatch(/^# warning +owner /m);
+  expect(owners).toContain(`(a timelock of 3600 s) [proposer ${OWNER} (a single key); no administrator]`);
 
   // The third needs another salt than the first.
   for (const [index, action] of (['register', 'revoke', 'register'] as const).entries()) {
@@ -254,6 +257,7 @@ it.each(['cert_dir', 'keyring_dir'])('activates only the root that is in %s, and
   await expect(run('revoke', { ...IMAGE, rootEpoch: 1 })).rejects.toThrow('is not retired');
   await send('revoke', { rootEpoch: 1 });
   expect(await run('revoke', { rootEpoch: 1 })).toMatchObject(says(0, 'is not registered'));
+  expect(await run('revoke', { rootEpoch: 2 })).toMatchObject(says(1, 'no registration of it was found'));
   const ca = new X509Certificate(pem).publicKey.export({ type: 'spki', format: 'der' }).toString('hex');
   await node.chain.send(node.kms, 'registerRootEpoch(bytes,bytes,string)', `0x${ca}`, filled(2, 33), 'https://x/');
   await send('register', { ...next, config });

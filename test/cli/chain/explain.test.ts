@@ -1,7 +1,9 @@
 import { readFileSync, writeFileSync } from 'node:fs';
 import { expect, it, vi } from 'vitest';
+import { argumentsOf, selectorOf } from '../../../src/cli/chain/known-calls.js';
 import { readBatch } from '../../../src/cli/chain/safe-batch.js';
 import { contractFunction, type Hex, ZERO_HASH } from '../../../src/kms/policy/chain/abi.js';
+import { multiSendData } from '../../support/chain/governance.js';
 import { startGoverned } from '../../support/chain/governed.js';
 import { APP_ID, COMPOSE, filled, OS_IMAGE } from '../../support/chain/machines.js';
 import { refusedWith } from '../../support/refused-with.js';
@@ -76,7 +78,48 @@ it('makes what a signer should not sign stand out', async () => {
   await expect(run('check', { explain: path('none.json') })).rejects.toEqual(refusedWith('USAGE', 'cannot read'));
 });
 
+it('explains the multiSend that a wallet shows for a file of several calls', async () => {
+  const { run, path, kms, governance } = await startGoverned();
+  const add = contractFunction('addOsImageHashAtEpochs(uint256,uint256,bytes32)');
+  const data = multiSendData([1, 2].map((byte) => ({ to: kms, data: add(0n, 0n, filled(byte)).data })));
+  const explain = (to: Hex) => {
+    writeFileSync(
+      path('wallet.json'),
+      JSON.stringify({ chainId: '31337', transactions: [{ to, value: '0', operation: 1, data }] }),
+    );
+    return run('check', { explain: path('wallet.json') });
+  };
+  const { status, output } = await explain(governance.multiSend);
+  expect(status, output).toBe(0);
+  for (const byte of [1, 2]) expect(output).toContain(`allow OS image ${filled(byte)} in root epoch 0`);
+  for (const other of [STRANGER, governance.safe])
+    expect(await explain(other)).toMatchObject({ status: 1, output: expect.stringContaining("is NOT Safe's") });
+});
+
+it('decodes no strings that overlap', () => {
+  const signature = 'setAllowedTeeVariants(string[])';
+  const word = (value: number): string => value.toString(16).padStart(64, '0');
+  const [count, bytes] = [7000, 250_016];
+  const array = `${word(count)}${word(32 * count).repeat(count)}${word(bytes)}${'61'.repeat(bytes)}`;
+  const started = performance.now();
+  expect(argumentsOf(signature, `${selectorOf(signature)}${word(32)}${array}` as Hex)).toBeNull();
+  expect(performance.now() - started).toBeLessThan(1000);
+  const names = ['', 'a'.repeat(33), 'b'];
+  expect(argumentsOf(signature, contractFunction(signature)(names).data)).toEqual([names]);
+});
+
+const ONE_CALL = multiSendData([{ to: STRANGER, data: '0x1234' }]);
+const packed = (bytes: string): Hex => contractFunction('multiSend(bytes)')(`0x${bytes}`).data;
+const HEADER = `${STRANGER.slice(2)}${'00'.repeat(63)}`;
+
 it.each([
+  ['no multiSend of plain calls', { operation: 1, data: packed(`01${HEADER}00`) }],
+  ['no multiSend of plain calls', { operation: 1, data: packed(`00${HEADER}02ff`) }],
+  ['no multiSend of plain calls', { operation: 1, data: packed(`00${HEADER}00ff`) }],
+  ['no multiSend of plain calls', { operation: 1, data: ONE_CALL, value: '1' }],
+  ['no multiSend of plain calls', { operation: 2, data: ONE_CALL }],
+  ['more than 500 calls', { operation: '1', data: packed(`00${HEADER}00`.repeat(501)) }],
+  ['makes the Safe pay somebody', { gasPrice: '1' }],
   ['a contractMethod but no call data', { data: null, contractMethod: { name: 'cancel' } }],
   ['"to" is not an address', { to: 'safe.eth' }],
   ['"data" are not bytes in hex', { data: '0x123' }],

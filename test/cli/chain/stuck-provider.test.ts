@@ -1,7 +1,7 @@
 // The commands behind three providers, of which one has missed the last change.
 import { expect, it, onTestFinished, vi } from 'vitest';
 import { startGoverned } from '../../support/chain/governed.js';
-import { APP_ID, filled } from '../../support/chain/machines.js';
+import { APP_ID, COMPOSE, filled } from '../../support/chain/machines.js';
 import { distant, inventing, stuckAt } from '../../support/chain/providers.js';
 import { type Behaviour, forwardTo, startProxy } from '../../support/chain/rpc-proxy.js';
 import { startRegistered } from '../../support/cli/registered-machine.js';
@@ -41,6 +41,40 @@ it('`dstack chain revoke` reports no absence from a block that a provider knows 
   await expect(run('revoke', { ...version, rpcUrl })).rejects.toEqual(
     refusedWith('UNAVAILABLE', `${behind} is at block ${held}, behind ${ahead} at block ${block}; http`),
   );
+});
+
+it('no command is content while one provider shows a later block than two that are stuck', async () => {
+  const { run, propose, complete, chain } = await startGoverned();
+  const honest = forwardTo(chain.url);
+  const version = { appId: APP_ID, composeHash: [filled(2)] };
+  await complete('register', version);
+  await complete('revoke', version, 'end');
+  const stuck = await heldNow(honest);
+  await propose('register', version, 'mistake');
+  const rpcUrl = await urlsOf(honest, stuck, stuck);
+  const [absent, listed, check, invented] = await Promise.all([
+    run('revoke', { ...version, rpcUrl }),
+    run('revoke', { appId: APP_ID, composeHash: [COMPOSE], rpcUrl }),
+    run('check', { rpcUrl }),
+    run('revoke', { ...version, rpcUrl: await urlsOf(inventing(stuck), stuck, stuck) }),
+  ]);
+  expect(absent).toMatchObject({
+    status: 3,
+    done: false,
+    output: expect.stringContaining('but a quorum only at block'),
+  });
+  expect(listed).toMatchObject({ status: 0, roles: ['schedule', 'execute'] });
+  expect(check).toMatchObject({ status: 3, allowedIsComplete: false, waitingIsComplete: false });
+  expect(invented).toMatchObject({ status: 0, done: true });
+});
+
+it('a command does not wait out the rate limit of a provider that it does not need', async () => {
+  const { run, chain } = await startGoverned();
+  const honest = forwardTo(chain.url);
+  const started = performance.now();
+  const { status, output } = await run('check', { rpcUrl: await urlsOf(honest, honest, async () => 429) });
+  expect([status, output]).toEqual([0, expect.stringMatching(/no vote from .*limits the request rate/)]);
+  expect(performance.now() - started).toBeLessThan(30_000);
 });
 
 it('a command waits for a provider that gets the newest block a moment later', async () => {

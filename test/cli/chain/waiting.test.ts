@@ -1,10 +1,10 @@
 import { readFileSync, rmSync, writeFileSync } from 'node:fs';
 import { describe, expect, it, onTestFinished, vi } from 'vitest';
-import { type Hex, keccak } from '../../../src/kms/policy/chain/abi.js';
+import { contractFunction, type Hex, keccak, ZERO_HASH } from '../../../src/kms/policy/chain/abi.js';
 import { runScript } from '../../support/chain/cast.js';
 import { Governance } from '../../support/chain/governance.js';
 import { startGoverned } from '../../support/chain/governed.js';
-import { APP_ID, COMPOSE, filled, MEASUREMENT, OS_IMAGE } from '../../support/chain/machines.js';
+import { APP_ID, COMPOSE, DEVICE, filled, MEASUREMENT, OS_IMAGE } from '../../support/chain/machines.js';
 import { forwardTo, startProxy } from '../../support/chain/rpc-proxy.js';
 import { refusedWith } from '../../support/refused-with.js';
 
@@ -89,6 +89,25 @@ describe.each(['old', 'epochs'] as const)('%s contracts', (generation) => {
     await propose('register', any, 'add');
     expect((await propose('revoke', any, 'end')).roles).toEqual(['cancel']);
     expect(await run('revoke', any, 'end')).toMatchObject({ done: true, waiting: [] });
+
+    // That permission would let a revoked device in again.
+    const host = { appId: APP_ID, device: [DEVICE] };
+    await complete('register', host, 'host');
+    await propose('register', any, 'again');
+    expect((await run('revoke', host)).roles).toEqual(['cancel', 'schedule', 'execute']);
+  });
+
+  it('fails to revoke what was never allowed, and says what is', async () => {
+    const { run, complete, filesOnDisk } = await startGoverned(generation);
+    const mistake = await run('revoke', { appId: APP_ID, composeHash: [COMPOSE, filled(2)] }, 'wrong');
+    expect(mistake).toMatchObject({ status: 1, done: false, files: [] });
+    expect(mistake.output).toMatch(
+      new RegExp(`failed .*${filled(2)} was never listed[^]*allows +compose hash ${COMPOSE}`),
+    );
+    expect(filesOnDisk()).toEqual([]);
+    expect(await run('revoke', IMAGE)).toMatchObject({ status: 1, output: expect.stringContaining('no entry of') });
+    await complete('revoke', { appId: APP_ID, composeHash: [COMPOSE], device: [DEVICE], anyDevice: true });
+    expect(await run('revoke', { appId: APP_ID, device: [DEVICE] })).toMatchObject({ status: 1 });
   });
 });
 
@@ -133,7 +152,11 @@ it('executes an operation that was scheduled by hand, but none that does more th
   const { run, propose, governance, kms, read } = node;
   await propose('register', { ...IMAGE, mrAggregated: [MEASUREMENT] }, 'more');
   await governance.schedule(kms, 'addOsImageHashAtEpochs(uint256,uint256,bytes32)', 0n, 0n, filled(6));
+  const { data } = contractFunction('addOsImageHashAtEpochs(uint256,uint256,bytes32)')(0n, 0n, OS_IMAGE);
+  const schedule = contractFunction('schedule(address,uint256,bytes,bytes32,bytes32,uint256)');
+  await governance.send([{ to: governance.timelock, data: schedule(kms, 1n, data, ZERO_HASH, ZERO_HASH, 3600n).data }]);
   await governance.passDelay();
+  // One operation has another entry too, and one also sends money.
   expect((await run('register', IMAGE)).roles).toEqual(['schedule', 'execute']);
   expect((await propose('register', { osImage: [filled(6)] }, 'hand')).roles).toEqual(['execute']);
   expect(await read(kms, 'allowedOsImages(bytes32)', filled(6))).toBe(true);
@@ -143,8 +166,9 @@ it('executes an operation that was scheduled by hand, but none that does more th
 });
 
 it('pages through a provider that limits searches, and says what it has not seen', async () => {
-  const { run, propose, chain } = await startGoverned();
+  const { run, propose, chain, filesOnDisk } = await startGoverned();
   await propose('register', IMAGE, 'add');
+  const files = filesOnDisk();
   await chain.rpc('anvil_mine', 350);
   const honest = forwardTo(chain.url);
   let [oldest, isSilent, searches] = [0, false, 0];
@@ -163,12 +187,17 @@ it('pages through a provider that limits searches, and says what it has not seen
   expect(searches).toBe(Math.ceil((Number(await chain.rpc('eth_blockNumber')) + 1) / 100));
   oldest = 150;
   for (isSilent of [false, true]) {
-    const revocation = await run('revoke', limited);
-    expect(revocation).toMatchObject({ status: 0, roles: [], waitingIsComplete: false, done: false });
-    expect(revocation.output).toMatch(isSilent ? /dropped old events/ : /not searched.* before block \d+.*not kept/);
-    expect(revocation.output).not.toMatch(/^# ok|Nothing is left/m);
-    expect((await run('check', limited)).output).not.toContain('nothing is waiting');
-    expect((await run('register', limited)).roles).toEqual(['execute']);
+    const revocation = await run('revoke', { ...limited, appId: APP_ID, composeHash: [COMPOSE] }, 'end');
+    expect(revocation).toMatchObject({ status: 3, roles: ['schedule', 'execute'], waitingIsComplete: false });
+    expect(revocation.output).toMatch(isSilent ? /dropped old events/ : /not searched.*not kept.* no block before 150/);
+    expect(revocation.output).not.toMatch(/^# ok|Nothing is left|never listed/m);
+    if (!isSilent) continue;
+    const check = await run('check', limited);
+    expect([check.status, check.output]).toEqual([3, expect.not.stringContaining('nothing is waiting')]);
+    expect(await run('register', limited, 'add')).toMatchObject({ status: 3, roles: [] });
+    const creation = await run('register', { rpcUrl: [proxy.url], newApp: 'shop', anyDevice: true }, 'shop');
+    expect(creation).toMatchObject({ status: 3, roles: [], output: expect.stringContaining('none is created') });
+    expect(filesOnDisk()).toEqual(files);
   }
 });
 
@@ -180,7 +209,8 @@ it('overwrites no file of a person or of another command, and numbers the files 
   expect(filesOnDisk()).toEqual(['x-execute.json']);
   await run('register', IMAGE, 'y');
   await expect(run('register', NEW_VERSION, 'y')).rejects.toEqual(refused);
-  expect((await run('revoke', IMAGE, 'y')).output).toContain('y-schedule.json is not from this command');
+  // This command has nothing to send.
+  expect((await run('register', { appId: APP_ID }, 'y')).output).toContain('y-schedule.json is not from this command');
   // A script that knows only the numbered files deletes those, and uses the name again.
   for (const name of ['y.json', 'y-2.json']) rmSync(path(name));
   await run('register', NEW_VERSION, 'y');

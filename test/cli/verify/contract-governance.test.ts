@@ -27,7 +27,13 @@ it('names the owners, the shortest delay and each waiting change', async () => {
   });
 
   await governance.takeOver(kms);
-  expect((await json()).contract).toMatchObject({ delay: { seconds: DELAY }, waiting: [], waitingIsComplete: true });
+  const safe = { kind: 'safe', address: governance.safe, threshold: 2 };
+  expect((await json()).contract).toMatchObject({
+    kms: { owner: { proposers: [safe], administrators: [], rolesAreComplete: true } },
+    delay: { seconds: DELAY },
+    waiting: [],
+    waitingIsComplete: true,
+  });
 
   await governance.schedule(appId, 'addComposeHashAtEpoch(uint256,bytes32)', 0n, filled(0xbb));
   await governance.schedule(kms, 'setGatewayAppId(string)', '\u001b[2J\nGENUINE');
@@ -36,6 +42,7 @@ it('names the owners, the shortest delay and each waiting change', async () => {
   const { status, lines } = await run();
   expect(status).toBe(0);
   expect(lines).toContainEqual(having(`DstackKms  ${kms}, owned by ${governance.timelock} (a timelock of 3600 s)`));
+  expect(lines).toContainEqual(having(`[proposer ${governance.safe} (a Safe with threshold 2); no administrator]`));
   expect(lines).toContainEqual(having(`- application ${appId}: allow compose hash ${filled(0xbb)}`));
   expect(lines).toContainEqual(having(String.raw`- DstackKms: name "\u001b[2J\nGENUINE" as the gateway`));
   expect(lines).toContainEqual(having(`- DstackKms: CHANGE THE OWNER`));

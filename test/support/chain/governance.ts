@@ -25,9 +25,9 @@ const EXECUTION_SUCCESS = keccak('ExecutionSuccess(bytes32,uint256)');
 export class Governance {
   readonly safe: Hex;
   readonly timelock: Hex;
+  readonly multiSend: Hex;
   readonly delaySeconds: number;
   readonly #chain: DevelopmentChain;
-  readonly #multiSend: Hex;
   readonly #signers: readonly Hex[];
 
   private constructor(
@@ -39,7 +39,7 @@ export class Governance {
     this.#chain = chain;
     this.safe = safe;
     this.timelock = timelock;
-    this.#multiSend = multiSend;
+    this.multiSend = multiSend;
     this.#signers = signers;
     this.delaySeconds = delaySeconds;
   }
@@ -90,7 +90,7 @@ export class Governance {
     const action =
       others.length === 0
         ? [only.to, BigInt(only.value ?? 0), only.data, CALL]
-        : [this.#multiSend, 0n, multiSendData(calls), DELEGATE_CALL];
+        : [this.multiSend, 0n, multiSendData(calls), DELEGATE_CALL];
     // Without gas limits or refunds, the whole transaction reverts with its call.
     const transaction = [...action, 0n, 0n, 0n, ZERO_ADDRESS, ZERO_ADDRESS];
     const nonce = await this.#readSafe<bigint>('nonce()', 'uint256');
@@ -147,7 +147,7 @@ function artifact(path: string): Hex {
   return (createRequire(import.meta.url)(path) as { bytecode: Hex }).bytecode;
 }
 
-function multiSendData(calls: readonly SafeCall[]): Hex {
+export function multiSendData(calls: readonly SafeCall[]): Hex {
   const packed = calls.map(
     ({ to, value = '0', data }) => `00${to.slice(2)}${word(value)}${word((data.length - 2) / 2)}${data.slice(2)}`,
   );

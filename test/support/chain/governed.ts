@@ -2,6 +2,7 @@ import { mkdtempSync, readdirSync, rmSync, writeFileSync } from 'node:fs';
 import { tmpdir } from 'node:os';
 import { join } from 'node:path';
 import { expect, onTestFinished } from 'vitest';
+import type { AllowedEntries } from '../../../src/cli/chain/allowed-entries.js';
 import { runChainCommand } from '../../../src/cli/chain/command.js';
 import type { WaitingChange } from '../../../src/cli/chain/describe.js';
 import type { ChainAction, ChainOptions } from '../../../src/cli/chain/options.js';
@@ -20,6 +21,7 @@ interface Report {
   readonly files: readonly RoleFile[];
   readonly waiting: readonly WaitingChange[];
   readonly waitingIsComplete: boolean;
+  readonly allowed?: AllowedEntries['entries'];
   readonly done: boolean;
   readonly appId: Hex | null;
 }

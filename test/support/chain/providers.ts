@@ -81,6 +81,53 @@ export function blockApart(node: Node, isLate: () => boolean): Behaviour {
   };
 }
 
+/** Refuses a search of more blocks, as Base's public endpoint does. */
+export function searching(node: Behaviour, blocks: number): Behaviour {
+  return async (request) => {
+    const { fromBlock, toBlock } = (request.params[0] ?? {}) as Record<string, string>;
+    if (request.method !== 'eth_getLogs' || Number(toBlock) - Number(fromBlock) < blocks) return node(request);
+    return { error: { code: -32_614, message: `eth_getLogs is limited to a ${blocks} range` } };
+  };
+}
+
+/** Sends the first search to a node that lacks the newest block. */
+export function lateOnce(node: Behaviour): Behaviour {
+  let isLate = true;
+  return async (request) => {
+    if (request.method !== 'eth_getLogs' || !isLate) return node(request);
+    isLate = false;
+    return { error: { code: -32_602, message: 'block range extends beyond current head block' } };
+  };
+}
+
+/**
+ * Shows a chain in which `age` empty blocks follow block `last`. It answers searches of those itself, which anvil could
+ * not mine in a test's time.
+ */
+export function aged(node: Node, last: number, age: number): Node {
+  const hex = (block: number): string => `0x${block.toString(16)}`;
+  const real = (block: unknown): number => Math.max(Math.min(Number(block), last), Number(block) - age);
+  const shown = (block: string): string => hex(Number(block) + (Number(block) > last ? age : 0));
+  return async ({ method, params }) => {
+    if (method === 'eth_getLogs') {
+      const filter = params[0] as Record<string, string>;
+      const [from, to] = [Number(filter['fromBlock']), Number(filter['toBlock'])];
+      const first = from > last ? real(from - 1) + 1 : from;
+      if (first > real(to)) return { result: [] };
+      const { result } = await node({ method, params: [{ ...filter, fromBlock: hex(first), toBlock: hex(real(to)) }] });
+      return {
+        result: (result as { blockNumber: string }[]).map((log) => ({ ...log, blockNumber: shown(log.blockNumber) })),
+      };
+    }
+    if (method === 'eth_getCode' && typeof params[1] === 'string')
+      return node({ method, params: [params[0], hex(real(params[1]))] });
+    if (method !== 'eth_getBlockByNumber') return node({ method, params });
+    const block = String(params[0]).startsWith('0x') ? hex(real(params[0])) : params[0];
+    const header = (await node({ method, params: [block, false] })).result as { number: string };
+    return { result: { ...header, number: shown(header.number) } };
+  };
+}
+
 /** Wants its key in one place. */
 export function keyed(node: Behaviour, place: 'path' | 'query' | 'header', key: string): Behaviour {
   return async (request) => {

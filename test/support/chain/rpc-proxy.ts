@@ -18,7 +18,9 @@ export interface RpcResponse {
 /** A number is an HTTP status. */
 export type Behaviour = (
   request: RpcRequest,
-) => Promise<RpcResponse | number | { readonly status: number; readonly headers: Record<string, string> }>;
+) => Promise<
+  RpcResponse | number | { readonly status: number; readonly headers: Record<string, string>; readonly error?: unknown }
+>;
 
 export interface RpcProxy {
   readonly url: string;
@@ -49,7 +51,10 @@ export async function startProxy(behaviour: Behaviour): Promise<RpcProxy> {
       const call = (await json(request)) as RpcRequest & { id: number };
       const answer = await proxy.behaviour({ ...call, http: request });
       if (typeof answer === 'number') response.writeHead(answer).end(`refused ${request.url}`);
-      else if ('status' in answer) response.writeHead(answer.status, answer.headers).end();
+      else if ('status' in answer)
+        response
+          .writeHead(answer.status, answer.headers)
+          .end(answer.error === undefined ? '' : JSON.stringify({ id: call.id, error: answer.error }));
       else response.end(JSON.stringify({ ...answer, jsonrpc: '2.0', id: call.id }));
     };
     serve().catch(() => response.destroy());

@@ -1,26 +1,12 @@
 // Reads the owners of the contracts, the delay of their timelocks, and the operations that are waiting.
-import { contractFunction, type Hex, ZERO_ADDRESS } from '../../../kms/policy/chain/abi.js';
-import type { Block, View } from '../../../kms/policy/chain/block.js';
-import type { Quorum } from '../../../kms/policy/chain/quorum.js';
+import type { Hex } from '../../../kms/policy/chain/abi.js';
+import type { View } from '../../../kms/policy/chain/block.js';
 import { PolicyError } from '../../../lib/errors/policy-error.js';
-import { accountOf, delayOf, thresholdOf } from '../../chain/accounts.js';
+import { type Owner, type Ownership, ownershipOf } from '../../chain/control.js';
 import { describeWaiting, type WaitingChange } from '../../chain/describe.js';
+import type { EventReader } from '../../chain/event-reader.js';
+import { inParallel } from '../../chain/in-parallel.js';
 import { Timelocks } from '../../chain/timelock.js';
-
-const OWNER = contractFunction<[], Hex>('owner()', 'address')();
-
-/** `unknown`: the contract names no owner, or could not be asked. `nobody`: the ownership was given up. */
-export type Owner =
-  | { readonly kind: 'unknown' | 'nobody' }
-  | { readonly kind: 'account' | 'contract'; readonly address: Hex }
-  | { readonly kind: 'safe'; readonly address: Hex; readonly threshold: number }
-  | { readonly kind: 'timelock'; readonly address: Hex; readonly delaySeconds: number };
-
-export interface Ownership {
-  readonly owner: Owner;
-  /** Has been offered the ownership, and can take it at any time. */
-  readonly pendingOwner: Owner | null;
-}
 
 export interface Governance {
   readonly kms: Ownership;
@@ -37,26 +23,39 @@ export function unreadGovernance({ message }: PolicyError): Governance {
   return { kms: UNKNOWN, application: UNKNOWN, waiting: [], gaps: [`the owners could not be read: ${message}`] };
 }
 
-/** A failure of the providers becomes a gap, because the verdict does not rest on any of this. */
-export async function readGovernance({ head, config }: View, quorum: Quorum, appId: Hex): Promise<Governance> {
+/**
+ * A failure of the providers becomes a gap, because the verdict does not rest on any of this.
+ * @param newer the endpoints that know later blocks, in words
+ */
+export async function readGovernance(
+  { head, config }: View,
+  events: EventReader,
+  appId: Hex,
+  newer: readonly string[],
+): Promise<Governance> {
   const { kmsContract } = config;
-  const gaps: string[] = [];
+  const gaps = [...newer];
   const attempt = <T>(subject: string, work: Promise<T>): Promise<T | null> =>
     work.catch((error: unknown) => {
       if (!(error instanceof PolicyError)) throw error;
       gaps.push(`${subject} could not be read: ${error.message}`);
       return null;
     });
-  const kms = (await attempt('the owner of DstackKms', ownershipOf(head, kmsContract))) ?? UNKNOWN;
-  const application = (await attempt("the application's owner", ownershipOf(head, appId))) ?? UNKNOWN;
+  const timelocks = new Timelocks(head, events);
+  const read = async (subject: string, contract: Hex): Promise<Ownership> =>
+    (await attempt(subject, ownershipOf(head, timelocks, contract))) ?? UNKNOWN;
+  const [kms, application] = await Promise.all([
+    read('the owner of DstackKms', kmsContract),
+    read("the application's owner", appId),
+  ]);
 
-  const timelocks = new Timelocks(head, quorum);
   const waiting: WaitingChange[] = [];
   const search = async (address: Hex): Promise<void> => {
     const { waiting: operations = [], gap = null } = (await timelocks.at(address)) ?? {};
-    if (gap !== null) gaps.push(`timelock ${address} was not searched ${gap}`);
-    for (const operation of operations)
-      waiting.push(await describeWaiting({ head, kmsContract, appId }, address, operation));
+    if (gap !== null) gaps.push(`timelock ${address} was not searched completely: ${gap}`);
+    waiting.push(
+      ...(await inParallel(operations, (one) => describeWaiting({ head, kmsContract, appId }, address, one))),
+    );
   };
   const owners = [kms, application].flatMap(ownersIn);
   for (const address of new Set(owners.flatMap((owner) => (owner.kind === 'timelock' ? [owner.address] : []))))
@@ -68,22 +67,4 @@ export async function readGovernance({ head, config }: View, quorum: Quorum, app
 
 export function ownersIn({ owner, pendingOwner }: Ownership): readonly Owner[] {
   return pendingOwner === null ? [owner] : [owner, pendingOwner];
-}
-
-async function ownershipOf(head: Block, contract: Hex): Promise<Ownership> {
-  const [owner, pending] = await Promise.all([head.probe(contract, OWNER), accountOf(head, contract, 'pendingOwner')]);
-  return {
-    owner: owner === null ? { kind: 'unknown' } : await ownerAt(head, owner.toLowerCase() as Hex),
-    pendingOwner: pending === null ? null : await ownerAt(head, pending),
-  };
-}
-
-async function ownerAt(head: Block, address: Hex): Promise<Owner> {
-  if (address === ZERO_ADDRESS) return { kind: 'nobody' };
-  // An account with delegated code still obeys its key, whatever that code answers.
-  if ((await head.accountKind(address)) !== 'contract') return { kind: 'account', address };
-  const delay = await delayOf(head, address);
-  if (delay !== null) return { kind: 'timelock', address, delaySeconds: Number(delay) };
-  const threshold = await thresholdOf(head, address);
-  return threshold === null ? { kind: 'contract', address } : { kind: 'safe', address, threshold: Number(threshold) };
 }

@@ -1,8 +1,9 @@
 // The contracts' governance, for people and for `--json`.
 import type { Hex } from '../../../kms/policy/chain/abi.js';
 import type { View } from '../../../kms/policy/chain/block.js';
+import { type Owner, ownerInWords, type Ownership } from '../../chain/control.js';
 import { utc } from '../../chain/describe.js';
-import { type Governance, type Owner, type Ownership, ownersIn } from './governance.js';
+import { type Governance, ownersIn } from './governance.js';
 
 export interface ContractReport {
   readonly json: object;
@@ -53,23 +54,6 @@ export function reportOf({ config, head, confirmed }: View, appId: Hex, governan
 function ownershipInWords({ owner, pendingOwner }: Ownership): string {
   const offer = pendingOwner === null ? '' : `, and offered to ${ownerInWords(pendingOwner)}`;
   return `owned by ${ownerInWords(owner)}${offer}`;
-}
-
-function ownerInWords(owner: Owner): string {
-  switch (owner.kind) {
-    case 'unknown':
-      return 'an UNKNOWN owner';
-    case 'nobody':
-      return 'nobody';
-    case 'account':
-      return `${owner.address} (a single key)`;
-    case 'contract':
-      return `${owner.address} (a contract of UNKNOWN kind)`;
-    case 'safe':
-      return `${owner.address} (a Safe with threshold ${owner.threshold})`;
-    case 'timelock':
-      return `${owner.address} (a timelock of ${owner.delaySeconds} s)`;
-  }
 }
 
 /** Either contract alone can let other code pass for the application, so the shorter delay counts. */

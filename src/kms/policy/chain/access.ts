@@ -7,7 +7,7 @@ import { NoVote } from './votes.js';
 const MAX_KEY = 4096;
 /** The host may choose a key. With these characters it stays within its path segment, parameter or header. */
 const SAFE = { url: /^[\w~=-]+(\.[\w~=-]+)*$/, header: /^[\w~=.+/-]+$/ };
-const PLAIN_WORD = /^[A-Za-z][a-z]{0,15}(?=[.,:;]?$)/;
+const PLAIN_WORD = /^([A-Za-z][a-z]{0,15}|eth_getLogs|\d{1,6}|\d{1,3},\d{3})(?=[.,:;]?$)/;
 const MAX_WORDS = 24;
 
 /** How to reach a provider. Both members may hold its key: show neither. */
@@ -51,7 +51,7 @@ async function readKey(
 }
 
 /**
- * What may be shown of a provider's message: ordinary words that are no part of the request. Providers quote keys,
+ * What may be shown of a provider's message: ordinary words and small numbers that are no part of the request. Providers quote keys,
  * also in part or encoded, so looking for the key would not do.
  */
 export function plainWords(message: string, { url, headers }: Access): string {

@@ -33,6 +33,9 @@ export class Chain {
   /** By endpoint. */
   readonly lines: readonly Line[];
   readonly now = (): number => this.#timing.now();
+  readonly #closing = new AbortController();
+  /** Aborts at `close`. */
+  readonly closed: AbortSignal = this.#closing.signal;
   readonly #surroundings: ChainSurroundings;
   readonly #timing: Timing;
   #last: { readonly at: number; readonly round: Round } | null = null;
@@ -53,7 +56,7 @@ export class Chain {
     this.#timing = timing;
     const endpoints = config.rpcUrls.map((url, index) => {
       const [line, allowance] = [this.lines[index] as Line, this.allowances[index]];
-      return new Endpoint(url, config, { line, timing, environment, waitMs, allowance });
+      return new Endpoint(url, config, { line, timing, environment, waitMs, allowance, closed: this.closed });
     });
     this.quorum = new Quorum(endpoints, config.quorum);
     this.voters = endpoints.map((endpoint) => new Voter(endpoint, config, clock, this.now));
@@ -113,6 +116,7 @@ export class Chain {
   }
 
   async close(): Promise<void> {
+    this.#closing.abort();
     await Promise.all(this.lines.map(({ http }) => http.close()));
   }
 

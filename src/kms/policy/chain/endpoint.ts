@@ -7,7 +7,7 @@ import type { Timing } from '../../../lib/async/timing.js';
 import { type MatchedRequest, matchedResponses } from '../matched-responses.js';
 import { type Access, accessTo, plainWords } from './access.js';
 import type { Allowance } from './allowance.js';
-import { LIMIT_EXCEEDED, NodeBehind, NoVote, rateLimitIn, readQuantity } from './votes.js';
+import { LIMIT_EXCEEDED, NodeBehind, NoVote, rateLimitIn, readQuantity, saidIn } from './votes.js';
 
 /** A block comes with the hashes of all its transactions. */
 const MAX_RESPONSE_BYTES = 4 * 1024 * 1024;
@@ -45,6 +45,8 @@ export interface EndpointOptions {
   readonly allowance: Allowance | undefined;
   /** Milliseconds for which a rate limit is waited out; by default within the timeout. */
   readonly waitMs: number | undefined;
+  /** Ends those waits. */
+  readonly closed: AbortSignal;
 }
 
 /** One JSON-RPC provider. Requests are not batched, since providers limit or refuse batches. */
@@ -116,7 +118,7 @@ export class Endpoint {
   }
 
   async #send(method: string, params: readonly unknown[]): Promise<unknown> {
-    const { waitMs, line } = this.#options;
+    const { waitMs, line, closed } = this.#options;
     const { url, headers } = await this.#access.get();
     if (!this.#spend(true)) throw new NoVote('not asked: it has had all its requests for public calls');
     const { requests: id } = this.counts;
@@ -132,11 +134,12 @@ export class Endpoint {
       maxBytes: MAX_RESPONSE_BYTES,
       isRateLimit,
       mayRepeat: () => this.#spend(false),
-      ...(waitMs === undefined ? {} : { rateLimit: { waitMs } }),
+      ...(waitMs === undefined ? {} : { rateLimit: { waitMs }, signals: [closed] }),
     });
     line.certificateRefusal = null;
     if (status !== 200 || json === undefined) avoidAddress();
-    if (status !== 200) throw new NoVote(`HTTP status ${status}${status in STATUSES ? `: ${STATUSES[status]}` : ''}`);
+    if (status !== 200)
+      throw new NoVote(`HTTP status ${status}${status in STATUSES ? `: ${STATUSES[status]}` : ''}`, saidIn(json));
     if (json === undefined) throw new NoVote('the answer is not JSON');
     return json;
   }

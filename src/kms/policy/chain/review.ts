@@ -1,3 +1,4 @@
+import { settledSoon } from '../../../lib/async/settled-soon.js';
 import type { Chain } from './chain.js';
 import { blockNumbers, verifyContract } from './kms-contract.js';
 import { endingPins } from './pin-problems.js';
@@ -16,13 +17,19 @@ export function reviewChain(chain: Chain): Promise<ChainReview> {
       read: verifyContract,
       voteOf: ({ hasEpochs }) => hasEpochs,
     });
-    const trials = await Promise.allSettled(chain.quorum.endpoints.map((one) => round.ballotOf(one, verifyContract)));
+    const { endpoints } = chain.quorum;
+    const { quorum, timeoutMs } = chain.config;
+    const ballots = endpoints.map((one) => round.ballotOf(one, verifyContract));
+    // An endpoint that is silent fails by itself within one timeout, and with a better reason.
+    const trials = await settledSoon(ballots, quorum, timeoutMs * 1.2);
     return {
       summary: `DstackKms ${answer.hasEpochs ? 'with' : 'without'} epochs; ${blockNumbers(voters[0].view)}`,
       warnings: [
-        ...trials.flatMap((trial) =>
-          trial.status === 'rejected' ? [`no vote from ${(trial.reason as Error).message}`] : [],
-        ),
+        ...trials.flatMap((trial, index) => {
+          if (trial === null)
+            return [`no vote from ${endpoints[index]?.origin}: it is too slow, or limits the request rate`];
+          return trial.status === 'rejected' ? [`no vote from ${(trial.reason as Error).message}`] : [];
+        }),
         ...endingPins(chain.config, Date.now()).map(({ detail }) => detail),
       ],
     };

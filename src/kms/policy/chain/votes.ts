@@ -21,7 +21,7 @@ export class NoVote extends Error {
 export class NodeBehind extends NoVote {}
 
 // Nodes have no codes for these two, and word them differently.
-const BEHIND = /\b(header|block)\b.{0,80}\bnot found|unknown block/i;
+const BEHIND = /\b(header|block)\b.{0,80}\bnot found|unknown block|beyond current head/i;
 const STATE_LOST = /missing trie node|\bpruned|\bno state|\bstate\b.{0,90}(not available|unavailable)/i;
 
 /** "Limit exceeded" of EIP-1474. Providers also use it for a search of events that is too wide. */
@@ -84,12 +84,19 @@ function isRevert(code: unknown, message: unknown): boolean {
   );
 }
 
+/** The provider's own text in a response that reports an error; "" in any other. */
+export function saidIn(response: unknown): string {
+  const error = isJsonObject(response) ? response['error'] : null;
+  const message = isJsonObject(error) ? error['message'] : error;
+  return typeof message === 'string' ? message.slice(0, 512) : '';
+}
+
 export function resultOf(response: unknown): unknown {
   if (!isJsonObject(response)) throw malformed();
   const { error = null, result } = response;
   if (error === null) return result;
   if (!isJsonObject(error) || typeof error['code'] !== 'number') throw malformed();
-  const said = typeof error['message'] === 'string' ? error['message'].slice(0, 512) : '';
+  const said = saidIn(response);
   const text = `JSON-RPC error ${error['code']}`;
   if (STATE_LOST.test(said))
     throw new NoVote(`${text}: it no longer has the state of this block; use an archive endpoint`, said);
