@@ -141,7 +141,8 @@ it.each([
   writeFileSync(join(file.policy, '../secrets/admin-1.token'), 'of no machine');
   expect(await said(allow(compose, { ...file, appId: A, dryRun: true }))).toMatch(note);
   hasMachineAfterLeak(dirname(file.policy), 1);
-  expect(await said(allow(compose, { ...file, appId: A }))).toMatch(pin === 0 ? /epoch 0, which has leaked/ : note);
+  const outcome = await said(allow(compose, { ...file, appId: A })).catch(String);
+  expect(outcome).toMatch(pin === 0 ? /epoch 0, which has leaked.*nothing was changed/ : note);
 });
 
 it('does not move an application past a root that its guests may pin', async () => {

@@ -10,7 +10,7 @@ import { gpusInAnswer, unboundGpusIn } from '../../attestation/library/gpus.js';
 import { parseRecording, recordingJson } from '../../attestation/recording.js';
 import { DEFAULT_PCCS_URL } from '../../attestation/dcap/ask-pccs.js';
 import { messageChain } from '../../lib/errors/base.js';
-import type { CollateralError } from '../../lib/errors/collateral-error.js';
+import { CollateralError } from '../../lib/errors/collateral-error.js';
 import { withContext } from '../../lib/errors/with-context.js';
 import { DurableFiles } from '../../lib/files/durable-files.js';
 import { createPccs } from '../../verifier/collateral/pccs.js';
@@ -71,7 +71,8 @@ export function runCollateralFetch(options: FetchOptions, io: CommandIo): Promis
     const evidence = options.evidence === null ? null : await readInput(options.evidence, io);
     const explicit = await explicitRoots(options.roots, io);
     const anchors = tdxRoots(explicit);
-    const wanted = { ...options, evidence, explicit, anchors, revocations: new Revocations(anchors) };
+    const missingLists = new Set<string>();
+    const wanted = { ...options, evidence, explicit, anchors, revocations: new Revocations(anchors), missingLists };
     const gpus = gpusWanted(wanted, io);
     const answers = gpus.isAll ? [] : await answersOf(wanted, io).finally(() => keepRevocations(wanted, io));
     const earlier = async (): Promise<string | null> => (recording === null ? null : present(recording, io));
@@ -82,6 +83,11 @@ export function runCollateralFetch(options: FetchOptions, io: CommandIo): Promis
     if (cacheDir !== null)
       await importContents(await contentsOfText(recordingJson(all)), { cacheDir, explicit, certificateHosts }, io);
     if (ofGpus?.problem) throw ofGpus.problem;
+    if (missingLists.size > 0)
+      throw new CollateralError(
+        'COLLATERAL_UNAVAILABLE',
+        "AMD's revocation list is unavailable, so only the rest was saved: repeat this command",
+      );
     return 0;
   });
 }

@@ -27,6 +27,8 @@ export interface RecordContext {
   readonly places: OnlinePlaces;
   /** Those that the services have sent. */
   readonly revocations: Revocations;
+  /** Collects the URLs of AMD's revocation lists that were not to be had. */
+  readonly missingLists: Set<string>;
 }
 
 export type Answer = Omit<RecordedAnswer, 'target'>;
@@ -81,7 +83,7 @@ export async function recordChip(
 
 /** Sources that use the network and record every answer. */
 function recordingSources(
-  { explicit, places, revocations }: RecordContext,
+  { explicit, places, revocations, missingLists }: RecordContext,
   io: CommandIo,
 ): Sources & { readonly amdKdsUrl: string; readonly answers: ReadonlyMap<string, Answer> } {
   const answers = new Map<string, Answer>();
@@ -93,9 +95,10 @@ function recordingSources(
     async fetch(url, kind) {
       const body = await online.certificates.fetch(url, kind).catch((error: unknown) => {
         // Verification goes on without this one.
-        if (kind === 'amd-crl') io.err("WARNING: AMD's revocation list is unavailable and is not recorded");
+        if (kind === 'amd-crl') missingLists.add(url);
         throw error;
       });
+      missingLists.delete(url);
       answers.set(url, { url, status: 200, headers: {}, body });
       return body;
     },

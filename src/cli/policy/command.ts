@@ -12,7 +12,7 @@ import { shellSystem } from '../shared/development/system-file.js';
 import { appIdOf } from '../shared/project/id-of-file.js';
 import { ANYWHERE, namesPlatforms } from '../shared/project/platforms.js';
 import { readAppCompose } from '../shared/project/project.js';
-import { entryOf } from './changes.js';
+import { entryOf, refused } from './changes.js';
 import type { PolicyDocument } from './document.js';
 import { assertNoSharedEnclaveImage } from './enclave-images.js';
 import { type FileEdit, loadPolicy } from './edit.js';
@@ -70,6 +70,8 @@ export async function allow(file: string | undefined, options: PolicyOptions): P
         const notice = sharedIdNotice(file, appId, typeof rules === 'object' ? rules.composeHashes : null);
         if (notice !== null) notices.add(notice);
       }
+      const pin = file === undefined ? '' : hex(readAppCompose(file).keyProviderId);
+      if (pin !== '') assertSafePin(before, pin, firstSafeEpochOf(options));
       if (hash !== undefined) policy.add([...entry, 'composeHashes'], hash);
       for (const image of images) policy.add([...entry, 'osImages'], image);
       for (const device of devices) policy.add([...entry, 'devices'], device);
@@ -80,7 +82,6 @@ export async function allow(file: string | undefined, options: PolicyOptions): P
       if (appId !== undefined && namesPlatforms(added))
         addPlatforms(policy, entry, entryOf(policy, appId).rules, added);
       if (appId === undefined || hash === undefined) return notes;
-      const pin = file === undefined ? '' : hex(readAppCompose(file).keyProviderId);
       return [
         ...(isNew
           ? notes
@@ -92,7 +93,7 @@ export async function allow(file: string | undefined, options: PolicyOptions): P
           : [
               'Note: keys of this application have leaked. Allow only a new version, since the leak record may not list every earlier one.',
             ]),
-        ...bootNotes(policy.review().parts, appId, pin, firstSafeEpochOf(options)),
+        ...bootNotes(policy.review().parts, appId, pin),
       ];
     },
     { verb: 'lists', check: announce, warn },
@@ -109,17 +110,21 @@ function hasLeaked(hash: string, policy: PolicyDocument, entry: readonly string[
   );
 }
 
+function assertSafePin({ general }: PolicyParts, pin: string, firstSafe: number): void {
+  const root = general?.rootEpochs.findIndex(({ caPubkey }) => caPubkey === pin) ?? -1;
+  if (root >= 0 && root < firstSafe)
+    throw refused(
+      `this version pins root epoch ${root}, which has leaked, so the thief has its keys. Pin the ca_pubkey of the fleet's roots/${firstSafe}.json instead`,
+    );
+}
+
 /** A boot flow sends no pin, so the policy and the address must lead it to its root. @param pin hex; empty for none */
-function bootNotes(parts: PolicyParts, appId: string, pin: string, firstSafe: number): string[] {
+function bootNotes(parts: PolicyParts, appId: string, pin: string): string[] {
   const entry = parts.apps?.get(appId);
   if (parts.general === null || typeof entry !== 'object') return [];
   const { rootEpochs, currentRootEpoch: current } = parts.general;
   const own = Math.min(entry.rootEpoch ?? current, current);
   const root = pin === '' ? own : rootEpochs.findIndex(({ caPubkey }) => caPubkey === pin);
-  if (pin !== '' && root >= 0 && root < firstSafe)
-    return [
-      `Warning: this version pins root epoch ${root}, which has leaked, so the thief has its keys. Pin the ca_pubkey of the fleet's roots/${firstSafe}.json instead, and revoke this version.`,
-    ];
   if (root > current) return [`Note: this version pins root epoch ${root}, and gets no keys before its activation.`];
   if (root >= 0 && root < own)
     return [

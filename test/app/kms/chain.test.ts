@@ -81,6 +81,8 @@ it.each(['old', 'epochs'] as const)(
     const { mrAggregated, osImageHash } = await computeKmsMeasurement(workspace);
     await send((await advised()).replace(/<measurement.*?>/, mrAggregated).replace(/<hash.*?>/, osImageHash));
     expect(await checkKms(config, {})).toMatchObject({ status: 0 });
+    const mistyped = await checkKms(config, {}, { auditLog: [join(workspace.directory, 'mistyped')] });
+    expect(mistyped.text.at(-1)).toMatch(/^Failed: served applications\./);
     const [made, images] = [await bootstrap(), join(workspace.directory, 'known.json')];
     writeFileSync(images, JSON.stringify({ [osImageHash]: MACHINE_KINDS.tdx.image(DEVELOPMENT_KMS_IMAGE).launches }));
     const register = (file: object): Promise<string> => {

@@ -2,7 +2,7 @@ import { mkdtempSync, readdirSync, readFileSync, writeFileSync } from 'node:fs';
 import { readFile } from 'node:fs/promises';
 import { tmpdir } from 'node:os';
 import { join } from 'node:path';
-import { afterAll, beforeAll, describe, expect, it } from 'vitest';
+import { afterAll, beforeAll, describe, expect, it, onTestFinished } from 'vitest';
 import { runCollateralFetch, type FetchOptions } from '../../../src/cli/collateral/fetch.js';
 import type { ImportOptions } from '../../../src/cli/collateral/import.js';
 import { importIntoCache } from '../../support/collateral-import.js';
@@ -185,6 +185,16 @@ const importing = (
   importIntoCache({ file: file(content), cacheDir, roots, certificateHosts: [host], ...more }, world);
 
 describe('collateral of vTPMs and SEV-SNP machines', () => {
+  it("fails without AMD's revocation list, and saves the rest", async () => {
+    const { respond } = vendors;
+    onTestFinished(() => void (vendors.respond = respond));
+    vendors.respond = (request, response, ...rest) =>
+      request.url?.endsWith('/crl') ? void response.writeHead(404).end() : respond(request, response, ...rest);
+    const recording = newPath('recording.json');
+    expect(await fetching(snp, { recording })).toBe(1);
+    expect(readFileSync(recording, 'utf8')).toContain('cert_chain');
+  });
+
   it('does not replace a newer list in a recording', async () => {
     const newer = recordingJson(answersAt(NOW + DAY / 2).filter(({ url }) => url.includes('/crl/')));
     const recording = file(newer);

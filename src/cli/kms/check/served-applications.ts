@@ -7,6 +7,7 @@ import type { KmsConfig } from '../../../kms/config/kms-config.js';
 import { DEFAULT_PLATFORMS } from '../../../kms/policy/file/platform-denial-reasons.js';
 import { POLICY_FORMAT } from '../../../kms/policy/file/policy-format.js';
 import { readJsonFile } from '../../../lib/config/json-file.js';
+import { onLog } from '../../audit/log-directory.js';
 import { shellWord } from '../../shell-word.js';
 import {
   lockoutLines,
@@ -38,6 +39,8 @@ export function tryServedApplications(
   if (folders.length === 0) return [];
   const { authApi } = config;
   const run = async () => {
+    // A mistyped folder must not pass for a log without applications.
+    for (const folder of auditLog) await onLog(folder, async () => undefined);
     const apps = await servedApps(folders);
     if (apps.size === 0) return { says: 'the log has none' };
     const found = await lockouts(apps, config, standingUnder(config), without);
