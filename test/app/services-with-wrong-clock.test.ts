@@ -19,6 +19,7 @@ import { portOf } from '../support/recorded-kms.js';
 import { attestationOf } from '../support/verifier/machines.js';
 import { startTestVerifier } from '../support/verifier/running-verifier.js';
 import { createRootedKms } from '../support/kms/first-root.js';
+import { ONE_CHECK_FIELDS } from '../support/verifier/one-check.js';
 
 useFixture();
 
@@ -55,7 +56,10 @@ async function kms(now: number, url: string): Promise<{ isAccepted: boolean; rea
 async function verifier(now: number, url: string): Promise<{ isAccepted: boolean }> {
   const settings = { attestation: { collateral_cache_dir: directory, urls: { pccs: [url] } } };
   const { client, stop } = await startTestVerifier({ collateral: null, settings, clock: () => now });
-  const { accepted } = await client.verify({ evidence: Buffer.from(await attestationOf(machine), 'hex') });
+  const { accepted } = await client.verify({
+    evidence: Buffer.from(await attestationOf(machine), 'hex'),
+    ...ONE_CHECK_FIELDS,
+  });
   await stop();
   return { isAccepted: accepted };
 }

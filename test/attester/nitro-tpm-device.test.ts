@@ -28,6 +28,7 @@ import { imageHash, seed } from '../support/native/fuse/machine.js';
 import { mountDevices } from '../support/native/fuse/mounted.js';
 import { CC } from '../support/native/fuse/nitro-tpm.js';
 import { app } from '../support/simulator/development.js';
+import { OTHER_DEMANDS } from '../support/verifier/one-check.js';
 
 // The addon talks to a FUSE device file, behind which are a proxy for AWS's vendor command and swtpm.
 
@@ -55,8 +56,8 @@ async function verdictOn(source: EvidenceSource): Promise<EvidenceVerdict> {
   return judgeEvidence(encodeAttestation(await source.attest(reportData)), {
     at: new Date(),
     roots: [createDevelopmentNitroPki(seed).root],
-    expected: { reportData, composeHash: app.composeHash, osImageHash: image.os_image_hash, platforms: ['nitro-tpm'] },
-    accept: ['simulated', 'nitro-tpm'],
+    expected: { reportData, osImageHash: image.os_image_hash, platforms: ['nitro-tpm'] },
+    accept: OTHER_DEMANDS,
   });
 }
 

@@ -42,7 +42,7 @@ test('the page of the agent says which application this is, and how to check it'
     const { json } = await call(null, `${pageOf(agent)}/status.json`);
     expect(json).toMatchObject({ development: true, shows_measurements: true });
     expect(await copied(page, 'command')).toBe(
-      `dstack verify ${pageOf(agent)} --expect "$DSTACK_DEV_DIR/clients/expect.json" --strict --dev`,
+      `dstack verify ${pageOf(agent)} --expect "$DSTACK_DEV_DIR/clients/expect.json" --dev`,
     );
     expect(await text(page, 'values')).toMatch(/local key provider; its measurement ends in (c5){8}\n/);
     const badges =

@@ -144,7 +144,7 @@ test('on hardware, the page has the new keys verified strictly', async (context)
     await expectAccessible(page, 'onboard-hardware');
     await download(page, directory);
     const command = await copied(page, 'verify-command');
-    expect(command).toBe('dstack verify bootstrap.json --online --expect expect.json --strict --accept root-keys');
+    expect(command).toBe('dstack verify bootstrap.json --online --expect expect.json --accept root-keys');
     const vendor =
       '--collateral collateral.json --root tdx-root.pem --accept simulated --known-measurements images.json';
     const verified = (composeHash: Uint8Array): Promise<string> => {

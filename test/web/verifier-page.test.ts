@@ -45,7 +45,6 @@ function withOneCheck(context: TestContext, use: (page: Page) => Promise<void>):
   needChromium(context);
   return withPage(url, join(folder, randomUUID()), async (page) => {
     await enter(page, 'accept', OTHER_DEMANDS.join(', '));
-    await enter(page, 'platforms', 'tdx, nitro, sev-snp, nitro-tpm');
     await use(page);
   });
 }
@@ -65,7 +64,7 @@ test(
       expect(await pressVerify(page)).toMatchObject({
         ...SIMULATED,
         summary: expect.stringMatching(
-          /^SIMULATED, application not checked, operating system not checked, challenge not checked, connection not checked, judged at \S+ and not now$/,
+          /^SIMULATED, KMS not pinned, application not checked, operating system not checked, challenge not checked, connection not checked, judged at \S+ and not now$/,
         ),
       });
       expect(await verifySaved(page, vector('tdx-body-bit-flipped.bin'))).toMatchObject({

@@ -28,7 +28,7 @@ export function notesOf(verdict: EvidenceVerdict, form: Form): readonly string[]
   const hasImage = checkOf(verdict.checks, 'os-image-hash').tier !== 'none' && !isEnclave(verdict.checks);
   const saysSimulated = refusal === null || refusal.code === 'SIMULATED_HARDWARE';
   return [
-    composeHint(verdict, form.compose?.bytes ?? null) ?? adviceOn(verdict),
+    composeHint(verdict, form.compose?.bytes ?? null) ?? adviceOn(verdict, form.snpMinimum !== undefined),
     ...verdict.nextSteps,
     refusal === null && !simulated && 'url' in form.source ? CONNECTION : null,
     refusal === null && !simulated && hasImage ? IMAGE_TYPE : null,
@@ -36,7 +36,7 @@ export function notesOf(verdict: EvidenceVerdict, form: Form): readonly string[]
   ].filter((note) => note !== null);
 }
 
-function adviceOn({ checks, refusal }: EvidenceVerdict): string | null {
+function adviceOn({ checks, refusal }: EvidenceVerdict, hasMinimum: boolean): string | null {
   const failed = checks.find((check) => check.refusal !== null);
   if (failed === undefined || refusal === null) {
     const { tier, value } = checkOf(checks, 'gpus');
@@ -46,7 +46,7 @@ function adviceOn({ checks, refusal }: EvidenceVerdict): string | null {
   }
   if (refusal instanceof QuoteWithoutTpm) return null;
   if (failed.name === 'revocation') return null;
-  if (refusal.code === 'TCB_STATUS_NOT_ACCEPTED' && isSevSnp(checks) && failed.value !== '')
+  if (refusal.code === 'TCB_STATUS_NOT_ACCEPTED' && isSevSnp(checks) && hasMinimum)
     return `The firmware of SEV-SNP is compared with the file of minimum firmware ${MORE}.`;
   return BY_CODE[refusal.code] ?? null;
 }

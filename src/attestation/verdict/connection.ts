@@ -47,7 +47,7 @@ export async function withConnection(
   const { accepted, expected, policy } = request;
   const certificate = given === undefined ? null : derOf(given);
   const isRefused = firstRefusal(machine.checks) !== null;
-  if (isRefused && !hasOnlyRefusedFirmware(machine)) return machine;
+  if (isRefused && !hasOnlyWaivableFirmware(machine, request)) return machine;
   // The verifier may accept that firmware next, and should learn now whether the connection would then pass.
   const ofKey = isRefused ? { ...request, policy: { ...policy, ...ANY_TCB } } : request;
   const needsKey = expected.connection || !accepted.includes('forwarded');
@@ -67,9 +67,10 @@ export async function withConnection(
   };
 }
 
-function hasOnlyRefusedFirmware({ checks }: Findings): boolean {
+function hasOnlyWaivableFirmware({ checks }: Findings, { sevSnp }: Request): boolean {
+  if (isSevSnp(checks) && sevSnp.requirements !== null) return false;
   const refused = checks.filter(({ refusal }) => refusal !== null);
-  return !isSevSnp(checks) && refused.every(({ name }) => name === 'tcb-status' || name === 'advisories');
+  return refused.every(({ name }) => name === 'tcb-status' || name === 'advisories');
 }
 
 function unseen({ siteKeys = [] }: Findings, why: WithoutCertificate): Outcome {

@@ -67,8 +67,9 @@ export async function judgeAnswer(
     asked,
     decisiveRefusal(all, unmet),
   );
+  const given = { inputs: options.inputNames ?? LIBRARY_INPUTS, hasSnpMinimum: request.sevSnp.requirements !== null };
   return {
-    verdict: { ...verdict, nextSteps: nextSteps(all, unmet, options.inputNames ?? LIBRARY_INPUTS) },
+    verdict: { ...verdict, nextSteps: nextSteps(all, unmet, given) },
     confirmed: found.confirmed,
   };
 }

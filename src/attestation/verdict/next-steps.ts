@@ -23,21 +23,36 @@ export const LIBRARY_INPUTS: InputNames = {
   accept: (names) => `accept: ${JSON.stringify(names)}`,
 };
 
+interface Given {
+  readonly inputs: InputNames;
+  readonly hasSnpMinimum: boolean;
+}
+
 /** @param checks before any of them was failed for a demand */
-export function nextSteps(checks: readonly Check[], unmet: readonly Unmet[], inputs: InputNames): readonly string[] {
-  const steps = unmet.flatMap(({ need, waiver }) => {
-    if (need === undefined) return [];
+export function nextSteps(
+  checks: readonly Check[],
+  unmet: readonly Unmet[],
+  { inputs, hasSnpMinimum }: Given,
+): readonly string[] {
+  const step = (need: Need, risks: readonly string[]): string =>
+    stepFor(need, checks, inputs) +
+    (risks.length === 0 ? '' : ` To take the risk of going without, give ${inputs.accept(risks)}.`);
+  const firmware = refusedFirmware(checks);
+  // SEV-SNP is out of date without a minimum if the versions in its report differ. No name overrides a minimum.
+  const lacksMinimum = isSevSnp(checks) && firmware.length > 0 && !hasSnpMinimum;
+  const steps = [
+    ...(lacksMinimum ? [step('minimum', [...firmware, 'unchecked-firmware'])] : []),
     // Without its code, a verdict says nothing about an application, so no step offers that.
-    const otherwise =
-      waiver === undefined || need === 'code' || need === 'image'
-        ? ''
-        : ` To take the risk of going without, give ${inputs.accept([waiver])}.`;
-    return stepFor(need, checks, inputs) + otherwise;
-  });
-  const risks = [...refusedFirmware(checks), ...unmet.flatMap(({ need, waiver }) => (need ? [] : (waiver ?? [])))];
-  return risks.length === 0
-    ? steps
-    : [...steps, `To take ${risks.length === 1 ? 'this risk' : 'these risks'}, give ${inputs.accept(risks)}.`];
+    ...unmet.flatMap(({ need, waiver }) =>
+      need ? step(need, waiver && need !== 'code' && need !== 'image' ? [waiver] : []) : [],
+    ),
+  ];
+  const risks = [
+    ...(isSevSnp(checks) ? [] : firmware),
+    ...unmet.flatMap(({ need, waiver }) => (need ? [] : (waiver ?? []))),
+  ];
+  if (risks.length === 0) return steps;
+  return [...steps, `To take ${risks.length === 1 ? 'this risk' : 'these risks'}, give ${inputs.accept(risks)}.`];
 }
 
 function stepFor(need: Need, checks: readonly Check[], inputs: InputNames): string {
@@ -64,9 +79,8 @@ function stepFor(need: Need, checks: readonly Check[], inputs: InputNames): stri
   }
 }
 
-/** Intel's status and advisories, if either is refused. No name overrides a minimum for SEV-SNP. */
+/** The status and the advisories, if either is refused. */
 function refusedFirmware(checks: readonly Check[]): readonly string[] {
-  if (isSevSnp(checks)) return [];
   return (['tcb-status', 'advisories'] as const)
     .map((name) => checkOf(checks, name))
     .flatMap(({ refusal, value }) => (refusal === null ? [] : [value].flat().map(String)))

@@ -41,6 +41,17 @@ it('an accepted OutOfDate does not stand in for a minimum', async () => {
   expect(await judge(milan, { accept: ['OutOfDate'] }, report)).toContain('no minimum firmware');
 });
 
+it('says what to give for versions that differ, but not against a minimum', async () => {
+  const report = milan.report({ version: 3, edit: (bytes) => bytes.writeUInt8(3, 0x1f0) });
+  const files = { roots: [milan.root.der], amdCertificates: [milan.leaf.der, milan.intermediate.der] };
+  const stepsWith = async (more: object) =>
+    (await judgeEvidence(report, oneCheck({ at: new Date(NOW * 1000), ...files, ...more }))).nextSteps;
+  expect(await stepsWith({})).toEqual([
+    expect.stringMatching(/sevSnpTcbRequirements.*\["OutOfDate","unchecked-firmware"\]/),
+  ]);
+  expect(await stepsWith({ sevSnpTcbRequirements: [{ ...MINIMUM, snp: 99 }] })).toEqual([]);
+});
+
 it('lets no accepted status override a minimum', async () => {
   const options = { accept: ['OutOfDate'], sevSnpTcbRequirements: [{ ...MINIMUM, snp: 99 }] };
   expect(await judge(milan, options, milan.report({ version: 3 }))).toMatch(/^TCB_STATUS_NOT_ACCEPTED.*snp \d+ < 99$/);

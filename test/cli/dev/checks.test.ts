@@ -24,5 +24,5 @@ it('a check fails where `dstack verify` does not accept', async () => {
   const workspace = createWorkspace(at('dev'), { kms: 0, agent: 0 }, Date.now() / 1000, { platform: 'tdx', gpus: 1 });
   await expect(acceptedByCommand(Buffer.from(TDX_SAMPLE.quote), workspace)).rejects.toThrow('refuses the evidence');
   const agent = await listening((_request, out) => out.writeHead(500).end(), at('agent.sock'));
-  await expect(gpusAcceptedByCommand(agent, workspace)).rejects.toThrow(/refuses the GPUs: .*gives no evidence/s);
+  await expect(gpusAcceptedByCommand(agent, workspace)).rejects.toThrow(/refuses the evidence: .*gives no evidence/s);
 });

@@ -8,6 +8,7 @@ import { origin } from './origin.js';
 import { environment, inTurn, NOWHERE, ServiceLog } from './service-process.js';
 import type { Site } from './site.js';
 import { eventually } from './waiting.js';
+import { OTHER_DEMANDS } from '../verifier/one-check.js';
 
 /** Resolves when it answers `/health`. @returns asks it about a TDX machine on both routes, and gives the responses */
 export async function startVerifier(site: Site, disk: Disk, pccs: string): Promise<() => Promise<unknown[]>> {
@@ -33,6 +34,6 @@ export async function startVerifier(site: Site, disk: Disk, pccs: string): Promi
   };
   return async () => [
     await post('/verify', { attestation: evidence }),
-    await post('/prpc/Verify?json', { evidence, os_image_hash: osImageHash }),
+    await post('/prpc/Verify?json', { evidence, os_image_hash: osImageHash, accept: OTHER_DEMANDS }),
   ];
 }

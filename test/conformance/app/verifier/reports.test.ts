@@ -36,8 +36,8 @@ async function judgesOf(file: string, image: typeof IMAGE) {
   return {
     upstream: (await post('/verify', evidenceText)).json,
     /** The first line, on which the service and the command agree, with the image's folder and with its URL. */
-    async strictly(...names: string[]): Promise<string> {
-      const demands = { accept: ['simulated', ...names], challenge: CHALLENGE };
+    async firstLine(...names: string[]): Promise<string> {
+      const demands = { accept: ['simulated', 'unpinned-kms', ...names], challenge: CHALLENGE };
       const composeHash = createHash('sha256').update(capture(COMPOSE)).digest('hex');
       const { summary, accepted } = await client.verify({
         evidenceText,
@@ -59,22 +59,24 @@ async function judgesOf(file: string, image: typeof IMAGE) {
 }
 
 it('refuses a lite machine with the ACPI tables of another shape', async () => {
-  const { upstream, strictly } = await judgesOf('other-tables.json', IMAGE);
+  const { upstream, firstLine } = await judgesOf('other-tables.json', IMAGE);
   expect(upstream).toMatchObject({ is_valid: false, details: { quote_verified: true, os_image_hash_verified: false } });
-  expect(await strictly()).toMatch(/^REFUSED ACPI_TABLES_MISMATCH/);
+  expect(await firstLine()).toMatch(/^REFUSED ACPI_TABLES_MISMATCH/);
 });
 
 it('names a development image', async () => {
-  const { upstream, strictly } = await judgesOf('dev-machine.json', DEVELOPMENT);
+  const { upstream, firstLine } = await judgesOf('dev-machine.json', DEVELOPMENT);
   expect(upstream).toMatchObject({ is_valid: true, details: { os_image_is_dev: true } });
-  expect(await strictly()).toMatch(/^REFUSED WARNING_NOT_ACCEPTED: .*development image/);
-  expect(await strictly('development-image')).toMatch(/^SIMULATED, operating system is a development image/);
+  expect(await firstLine()).toMatch(/^REFUSED WARNING_NOT_ACCEPTED: .*development image/);
+  expect(await firstLine('development-image')).toMatch(/^SIMULATED, operating system is a development image/);
 });
 
 it('accepts a machine of dstack 0.5 by the archive of its release', async () => {
-  const { upstream, strictly } = await judgesOf('machine-0.5.json', IMAGE);
+  const { upstream, firstLine } = await judgesOf('machine-0.5.json', IMAGE);
   expect(upstream).toMatchObject({ is_valid: true, details: { os_image_is_dev: false } });
-  expect(await strictly()).toBe('SIMULATED, application and operating system as expected');
+  expect(await firstLine()).toBe(
+    'SIMULATED, KMS not pinned, application and operating system as expected, connection not checked',
+  );
 });
 
 it.each(['no-minimum', 'sealed-by-chip'])(
@@ -98,7 +100,8 @@ it("does not call a real SEV-SNP machine valid without AMD's revocation list", a
   });
   const evidenceText = captureText('images/sev-snp-attestation.json');
   expect(
-    (await client.verify({ evidenceText, accept: [...OTHER_DEMANDS], platforms: { anyOf: ['sev-snp'] } })).summary,
+    (await client.verify({ evidenceText, accept: [...OTHER_DEMANDS, 'OutOfDate'], platforms: { anyOf: ['sev-snp'] } }))
+      .summary,
   ).toMatch(/^GENUINE, .*revocation not checked/);
   expect((await post('/verify', evidenceText)).json).toMatchObject({
     is_valid: false,

@@ -39,5 +39,5 @@ it.each([
 ])('checks the image and SEV features of %s', async (file, expected) => {
   const image = 'f69c8e5031ec2b269bbc08839ce02cb98ee255d695626f941f4b37b95946d352';
   const options = ['--at', '1790000000', '--root', field('snp/development-root.pem'), '--os-image', image];
-  expect(await run('verify', field(`snp/${file}`), ...options, ...ONE_CHECK)).toMatch(expected);
+  expect(await run('verify', field(`snp/${file}`), ...options, ...ONE_CHECK, '--accept=OutOfDate')).toMatch(expected);
 });

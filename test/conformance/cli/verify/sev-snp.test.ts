@@ -95,12 +95,17 @@ it('a report under a VLEK is refused for its VMPL alone', async () => {
 
 it('an attestation with a report of version 5 has the expected image', () => {
   const image = 'f69c8e5031ec2b269bbc08839ce02cb98ee255d695626f941f4b37b95946d352';
-  expect(verify(`attestation-v5.bin --at 1790000000 --root development-root.pem --os-image ${image}`)).toMatchObject({
+  expect(
+    verify(`attestation-v5.bin --at 1790000000 --root development-root.pem --os-image ${image} --accept OutOfDate`),
+  ).toMatchObject({
     status: 0,
     stdout: expect.stringContaining('operating system as expected'),
   });
 });
 
-it('a real dstack guest is accepted offline', () => {
-  expect(verify('../../images/sev-snp-attestation.json --at 1790000000')).toMatchObject({ status: 0, stderr: '' });
+it('a real dstack guest is accepted offline, with what its refusal names', () => {
+  const line = '../../images/sev-snp-attestation.json --at 1790000000';
+  const [named = ''] = /--accept [\w,-]+/.exec(verify(line).stdout) ?? [];
+  expect(named).toBe('--accept OutOfDate,unchecked-firmware');
+  expect(verify(`${line} ${named}`)).toMatchObject({ status: 0, stderr: '' });
 });

@@ -3,14 +3,18 @@ import { join } from 'node:path';
 import { describe, expect, it } from 'vitest';
 import { parseDeviceChain, parseGpuBundle } from '../../../../src/attestation/gpu/evidence.js';
 import { capture, captureJson, capturePath, captureText } from '../../../support/conformance.js';
-import { ONE_CHECK } from '../../../support/verifier/one-check.js';
+import { OTHER_DEMANDS } from '../../../support/verifier/one-check.js';
 
 const DSTACK = join(import.meta.dirname, '../../../../bin/dstack.mjs');
 
 /** The exit status of the command, then what it prints. */
 function dstack(folder: string, line: string, input = ''): string {
   const options = { cwd: capturePath(folder), input, encoding: 'utf8' } as const;
-  const { status, stdout, stderr } = spawnSync(process.execPath, [DSTACK, ...line.split(' '), ...ONE_CHECK], options);
+  const { status, stdout, stderr } = spawnSync(
+    process.execPath,
+    [DSTACK, ...line.split(' '), `--accept=${OTHER_DEMANDS.join()}`],
+    options,
+  );
   return `${status} ${stdout}${stderr}`;
 }
 
@@ -77,7 +81,7 @@ describe('input as people save and type it', { timeout: 60_000 }, () => {
   const WORDS: Readonly<Record<string, RegExp>> = {
     'exit 0': /^0 SIMULATED/,
     'exit 0 for that day, or exit 2 naming --at': /^2 [^]*--at must be/,
-    'exit 0, or exit 2 naming event_log': /^0 SIMULATED, application as expected/,
+    'exit 0, or exit 2 naming event_log': /^0 SIMULATED, application and KMS as expected/,
     'exit 1: it would match without the final newline': /^1 [^]*would match without the final newline\./,
     'exit 1: it would match without the byte order mark': /^1 [^]*would match without the byte order mark\./,
     'says that this is no app-compose.json': /^1 [^]*is no app-compose\.json/,

@@ -1,0 +1,37 @@
+// The values that are put to a contract, without a chain.
+import { expect, it, vi } from 'vitest';
+import { knownImages } from '../../../src/attestation/index.js';
+import { withContract } from '../../../src/cli/verify/contract/checks.js';
+import { rootObjection } from '../../../src/cli/verify/contract/root.js';
+import type { View } from '../../../src/kms/policy/chain/block.js';
+import { hex } from '../../../src/lib/encoding/hex.js';
+import { IMAGE, launchMeasurements, machineOf } from '../../support/development-kms.js';
+import { APP, CHALLENGE } from '../../support/verifier/machines.js';
+import { verdictOn } from '../../support/verifier/verdicts.js';
+
+// A contract pads a short value with zeros, and would take it for a listed one that ends in zeros.
+it.each([
+  [32, 20, undefined],
+  [32, 0, undefined],
+  [31, 20, 'APPLICATION_NOT_MEASURED'],
+  [32, 19, 'APPLICATION_NOT_MEASURED'],
+])('a compose hash of %i bytes and an instance id of %i: refusal %s', async (hashBytes, idBytes, code) => {
+  const values = { composeHash: Buffer.alloc(hashBytes, 1), instanceId: Buffer.alloc(idBytes, 2) };
+  const app = { ...APP, ...values, keyProvider: { name: 'kms', id: 'c5'.repeat(91) }, storageFs: 'zfs' } as const;
+  const ask = vi.fn(async () => ({ version: null, image: null, root: null, refusal: null, place: 'block 1' }));
+  const { refusal } = await verdictOn(machineOf(APP, { app }), {
+    images: knownImages({ [hex(IMAGE)]: [launchMeasurements(IMAGE)] }),
+    expected: { challenge: CHALLENGE },
+    accept: ['simulated'],
+    withContract: (found, request) => withContract(found, request, `0x${hex(APP.appId)}`, ask),
+  });
+  expect([refusal?.code, ask.mock.calls.length]).toEqual([code, code === undefined ? 1 : 0]);
+});
+
+it.each([
+  ['kms', 'has its keys from a KMS, but pins no root'],
+  ['tpm', 'names no KMS'],
+])('a machine whose provider is %s, without an id, is refused for that', async (name, reason) => {
+  const objection = await rootObjection({} as View, Buffer.from(JSON.stringify({ name, id: '' })));
+  expect(objection).toMatchObject({ code: 'KMS_ROOT_NOT_REGISTERED', message: expect.stringContaining(reason) });
+});
