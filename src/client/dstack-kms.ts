@@ -38,26 +38,16 @@ import { type LaunchConfig, launchConfigOf, readLaunchConfig } from './launch-co
 import type { DstackKmsOptions } from './options.js';
 import { type Prove, proofForCertificate, proveWith } from './prove.js';
 import { provisionFromKms } from './provision.js';
-import {
-  checkFormattedName,
-  checkMissingEpochs,
-  hasOption,
-  warnOfMissingValue,
-} from '../../sdk/typescript/src/missing-value.js';
-import {
-  checkSurplus,
-  EPOCH_NAME,
-  readEpochs,
-  refuseLateEpochs,
-  SHAPES,
-  warnOnce,
-} from '../../sdk/typescript/src/options.js';
-import { conceal, concealBytes, demandAwait } from '../../sdk/typescript/src/stand-in.js';
+import { checkKeyName, checkMissingEpochs, hasOption } from '../../sdk/typescript/src/missing-value.js';
+import { checkSurplus, EPOCH_NAME, readEpochs, refuseLateEpochs, SHAPES } from '../../sdk/typescript/src/options.js';
+import { conceal, concealBytes, demandAwait } from '../../sdk/typescript/src/secret.js';
 
 const DER_SEQUENCE = 0x30;
 const NO_APP_ID =
-  'DstackKms got no value for appId, so an enclave selects the keys of the id that its image gives it. ' +
-  'Pass the id, or leave appId out if you mean that one';
+  'DstackKms got no value for appId. Pass the id, or leave appId out for the id that the image of an enclave gives it';
+
+/** `dstack get-key` takes a name as it was typed, so that data under a name such as `user/undefined` can be rescued. */
+export let keyOfTypedName: (kms: DstackKms, name: string, epochs: EpochOptions) => Promise<KeyWithEpochs>;
 
 /**
  * The KMS, for programs in a TEE that have no guest agent. Both ends attest themselves in their TLS certificates
@@ -71,12 +61,16 @@ export class DstackKms {
   #callers = 0;
   #unwanted = new AbortController();
 
+  static {
+    keyOfTypedName = (kms, name, epochs) => kms.#ask((client) => client.getKey(name, epochs));
+  }
+
   /** @throws ConfigError CONFIG_INVALID for a malformed option, or without URLs */
   constructor(given: DstackKmsOptions) {
     checkSurplus('DstackKms(options)', arguments, 1, EPOCH_NAME, invalid);
     const options = checkOptions(given);
     if (options.attest === undefined && options.appId === undefined && hasOption(given, 'appId'))
-      warnOfMissingValue(NO_APP_ID, DstackKms);
+      throw invalid(NO_APP_ID);
     this.#evidence = ownEvidence(options);
     this.#vmConfig = options.vmConfig ?? '';
     const proofKey = readProofKey(options);
@@ -111,7 +105,7 @@ export class DstackKms {
   /**
    * One named key of this application, 32 bytes: the same that its guest agents return for this path.
    * @param epochs by default the current ones: after a rotation, the same name then gives another key
-   * @throws KmsClientError, with the code of the KMS in `kmsCode`; EvidenceSourceError
+   * @throws KmsClientError, with the code of the KMS in `kmsCode`; EvidenceSourceError; ConfigError for a missing value
    */
   async getKey(name: string, epochs: EpochOptions = {}): Promise<Uint8Array> {
     return (await this.#getKey(name, epochs, arguments)).key;
@@ -127,16 +121,10 @@ export class DstackKms {
 
   async #getKey(name: string, epochs: EpochOptions, all: ArrayLike<unknown>): Promise<KeyWithEpochs> {
     refuseLateEpochs('getKey(name, epochs)', all, 2, invalid);
-    const wanted = typeof epochs === 'number' ? {} : readEpochs('getKey', epochs, invalid);
-    checkFormattedName('name', name);
-    checkMissingEpochs('getKey', all, 1, wanted);
+    const wanted = readEpochs('getKey', epochs, invalid);
+    checkKeyName('name', name, invalid);
+    checkMissingEpochs('getKey', all, 1, wanted, invalid);
     const found = await this.#ask((kms) => kms.getKey(name, wanted));
-    // Released programs pass the index of `map`. Any other number may mean an epoch, which matters once there are two.
-    if (typeof epochs === 'number' && !Array.isArray(all[2])) {
-      const problem = 'getKey takes epochs as { rootEpoch, appEpoch }, and refuses a number once the keys were rotated';
-      if (found.rootEpoch + found.appEpoch > 0) throw invalid(problem);
-      warnOnce(problem);
-    }
     concealBytes(found.key);
     conceal(found, ({ key }) => key, "Buffer.from(its field key).toString('hex')");
     // JavaScript that copies them under the SDK's names must not get undefined, which asks for the current key.
@@ -181,7 +169,7 @@ export class DstackKms {
   async getAppKeys(epochs: EpochOptions = {}): Promise<string> {
     refuseLateEpochs('getAppKeys(epochs)', arguments, 1, invalid);
     const wanted = readEpochs('getAppKeys', epochs, invalid);
-    checkMissingEpochs('getAppKeys', arguments, 0, wanted);
+    checkMissingEpochs('getAppKeys', arguments, 0, wanted, invalid);
     await allowChecksWithoutBinding();
     return this.#ask((kms, url) => appKeysFile(kms, url, wanted));
   }

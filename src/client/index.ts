@@ -3,6 +3,7 @@ export { DstackKms } from './dstack-kms.js';
 export type { DstackKmsOptions } from './options.js';
 export { sealEnv, type SealEnvOptions } from './seal-env.js';
 export { parseDotenv } from '../lib/encoding/dotenv.js';
+export { legacyText } from '../../sdk/typescript/src/secret.js';
 export type { EpochOptions, KeyWithEpochs } from './key-epochs.js';
 export { CollateralError } from '../lib/errors/collateral-error.js';
 export { ConfigError } from '../lib/errors/config-error.js';

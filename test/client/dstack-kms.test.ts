@@ -13,6 +13,7 @@ import { NO_SOURCES } from '../../src/attestation/sources.js';
 import type * as Client from '../../src/client/index.js';
 import { DstackKms, type DstackKmsOptions, sealEnv } from '../../src/client/index.js';
 import { parseKmsConfig } from '../../src/kms/config/kms-config.js';
+import { keyOfTypedName } from '../../src/client/dstack-kms.js';
 import { developmentRoots } from '../../src/simulator/roots.js';
 import { createDevelopmentCollateral } from '../../src/simulator/tdx/tdx-collateral.js';
 import { createDevelopmentTdxPki } from '../../src/simulator/tdx/tdx-pki.js';
@@ -25,9 +26,8 @@ import { SEED } from '../support/agent-directory.js';
 import { cleanups } from '../support/cleanups.js';
 import { portOf } from '../support/recorded-kms.js';
 import { startAgent, verifier } from '../support/running-agent.js';
-import { expectMissingValue, expectQuiet } from '../support/sdk/missing-values.js';
 import { loadInOtherRealm } from '../support/sdk/other-realm.js';
-import { expectNoConstant } from '../support/secret-conversions.js';
+import { expectConcealed } from '../support/secret-conversions.js';
 import { ROOT_PEM, startTestKms, type TestKms } from '../support/test-kms.js';
 import { wrongTypes } from '../support/wrong-types.js';
 import { createRootedKms } from '../support/kms/first-root.js';
@@ -204,9 +204,9 @@ describe('DstackKms', () => {
       expect(() => program({ trustRoots: wrong as never })).toThrow('trustRoots must name certificates in DER');
   });
 
-  it('takes a flag from an environment variable, and the index that `map` passes', async () => {
+  it('takes a flag from an environment variable', async () => {
     const client = program({ insecureAllowUnpinnedKms: 'true' as never });
-    expect(await client.getKey('a', 3 as never)).toEqual(await program().getKey('a'));
+    expect(await client.getKey('a')).toEqual(await program().getKey('a'));
   });
 
   it('does not take "false" for true, nor ignore an epoch under another name', async () => {
@@ -221,21 +221,22 @@ describe('DstackKms', () => {
     }
   });
 
-  it('warns of a missing value that selects a key, and refuses a missing name', async () => {
-    const client = program();
-    const keys = [
-      await expectQuiet(() => client.getKey('a', {})),
-      await expectMissingValue('its epochs', () => client.getKey('a', undefined)),
-      await expectMissingValue('rootEpoch', () => client.getKey('a', { rootEpoch: null as never })),
-      (await expectMissingValue('appEpoch', () => client.getKeyWithEpochs('a', { appEpoch: undefined }))).key,
+  it('refuses a missing value that would select a key', async () => {
+    const client = program({ appId: undefined as never });
+    const calls: [string, () => Promise<unknown>][] = [
+      ['its epochs', () => client.getKey('a', undefined)],
+      ['takes epochs', () => client.getKey('a', 0 as never)],
+      ['rootEpoch', () => client.getKey('a', { rootEpoch: null as never })],
+      ['appEpoch', () => client.getKeyWithEpochs('a', { appEpoch: undefined })],
+      ['rootEpoch', () => client.getAppKeys({ rootEpoch: undefined })],
+      ['no name', () => client.getKey(undefined as never)],
+      ['"undefined"', () => client.getKey(`user/${undefined}`)],
+      ['appId', async () => new DstackKms({ urls: [url], root, appId: undefined as never })],
     ];
-    expect(new Set(keys.map(hex)).size).toBe(1);
-    await expectMissingValue('rootEpoch', () => client.getAppKeys({ rootEpoch: undefined }));
-    await expectMissingValue('"undefined"', () => client.getKey(`user/${undefined}`));
-    await expectMissingValue('appId', async () => new DstackKms({ urls: [url], root, appId: undefined as never }));
-    await expectQuiet(async () => [new DstackKms({ urls: [url], root }), program({ appId: undefined as never })]);
-    for (const name of [undefined, null, ''] as never[])
-      await expect(client.getKey(name)).rejects.toMatchObject({ kmsCode: 'INVALID_ARGUMENT' });
+    for (const [named, call] of calls)
+      await expect(call()).rejects.toMatchObject({ code: 'CONFIG_INVALID', message: expect.stringContaining(named) });
+    expect((await keyOfTypedName(client, 'user/undefined', {})).key).toHaveLength(32);
+    await expect(client.getKey('')).rejects.toMatchObject({ kmsCode: 'INVALID_ARGUMENT' });
     await expect(sealEnv({}, { url, root, appId: undefined as never })).rejects.toThrow('appId');
   });
 
@@ -249,17 +250,17 @@ describe('DstackKms', () => {
     expect(sealed.length).toBeGreaterThan(5000);
   });
 
-  it('turns no secret into a constant, and logs none', async () => {
+  it('turns no secret into text, and logs none', async () => {
     const client = program();
-    await expectNoConstant(
+    await expectConcealed(
       (name) => client.getKey(name),
       (key) => key,
     );
-    await expectNoConstant(
+    await expectConcealed(
       (name) => client.getKeyWithEpochs(name),
       ({ key }) => key,
     );
-    await expectNoConstant(
+    await expectConcealed(
       () => client.getTlsKey(),
       ({ key }) => key,
     );

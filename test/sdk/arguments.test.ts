@@ -36,7 +36,8 @@ it('honours the names on the wire, takes its own results back, and warns once of
     (epochs = {}) => v1.getKey('db', 'ed25519', epochs),
   ]) {
     const key = await getKey();
-    for (const back of [key, { ...key }, JSON.parse(JSON.stringify(key))]) expect(await getKey(back)).toEqual(key);
+    for (const back of [key, { ...key }, JSON.parse(JSON.stringify({ ...key }))])
+      expect(await getKey(back)).toEqual(key);
     expect(['rootEpoch', 'appEpoch'].map((name) => Reflect.get(key, name))).toEqual([0, 0]);
     for (const later of [{ ...key, app_epoch: 1 }, Object.create({ app_epoch: 1 })])
       await expect(getKey(later)).rejects.toThrow('app_epoch 1 is not available');

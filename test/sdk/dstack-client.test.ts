@@ -55,7 +55,9 @@ describe('DstackClient with a guest agent', () => {
     const { signature, signature_chain: chain, public_key: publicKey } = await client.sign('ed25519', 'message');
     expect([signature.length, chain.length, publicKey.length]).toEqual([64, 3, 32]);
     expect(await client.verify('ed25519', 'message', signature, publicKey)).toEqual({ valid: true });
-    expect(await client.verify('ed25519', 'other', signature, publicKey)).toEqual({ valid: false });
+    await expect(client.verify('ed25519', 'other', signature, publicKey)).rejects.toMatchObject({
+      code: 'INVALID_SIGNATURE',
+    });
   });
 
   it('describes the application, measures events, and names the version', async () => {

@@ -1,5 +1,8 @@
 import { createPrivateKey, X509Certificate } from 'node:crypto';
-import { Agent } from 'node:https';
+import { once } from 'node:events';
+import { Agent, createServer } from 'node:https';
+import type { AddressInfo } from 'node:net';
+import type { TLSSocket } from 'node:tls';
 import { inspect } from 'node:util';
 import pg from 'pg';
 import { afterEach, describe, expect, it, onTestFinished, type TestContext, vi } from 'vitest';
@@ -77,6 +80,21 @@ describe('connectOptions', () => {
     const call = (peer: string): Promise<string> => get(port, { agent, ...orders.tls.connectOptions([peer]) });
     expect([await call(PAYMENTS), await call(PAYMENTS)]).toEqual([ORDERS, ORDERS]);
     await expect(call(STRANGER)).rejects.toMatchObject({ code: 'PEER_REFUSED' });
+  });
+
+  it('resume no session, because Node would not check its server', async () => {
+    const [payments, orders] = [await application(PAYMENTS), await application(ORDERS)];
+    // Unlike a server of `secure`, this one offers to resume.
+    const server = createServer(payments.svid.pem, ({ socket }, response) =>
+      response.end(`resumed: ${(socket as TLSSocket).isSessionReused()}`),
+    );
+    onTestFinished(() => void server.close());
+    await once(server.listen(0, '127.0.0.1'), 'listening');
+    const { port } = server.address() as AddressInfo;
+    const options = { agent: new Agent(), ...orders.tls.connectOptions([PAYMENTS]) };
+    expect([await get(port, options), await get(port, options)]).toEqual(['resumed: false', 'resumed: false']);
+    const { session: _, ...resuming } = options as typeof options & { session: undefined };
+    expect(await get(port, resuming)).toBe('resumed: true');
   });
 
   it('need a peer', async () => {

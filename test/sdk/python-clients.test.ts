@@ -7,7 +7,7 @@ import { startAgent } from '../support/running-agent.js';
 
 // CI names a newer Python too, whose asyncio differs.
 const PYTHONS = ['python3', ...(process.env['PYTHON313'] ? [process.env['PYTHON313']] : [])];
-const CASES = ['test_missing_values', 'test_async_client', 'test_endpoint'].flatMap((name) =>
+const CASES = ['test_missing_values', 'test_secrets', 'test_async_client', 'test_endpoint'].flatMap((name) =>
   PYTHONS.map((python) => [name, python] as const),
 );
 

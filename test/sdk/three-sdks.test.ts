@@ -63,6 +63,45 @@ describe.each(SDKS)('the SDK for %s', { timeout: 180_000 }, (sdk) => {
     },
   );
 
+  it('asks for no key whose name has the text of a missing value', async (context) => {
+    const socket = (await startMachine('tdx')).agent.directory.dstackSock;
+    const word = sdk === 'TypeScript' ? 'undefined' : 'None';
+    const callsWith = (name: string) =>
+      [[], [0, 0]].flatMap((epochs) => [
+        { socket, call: 'getKey', arguments: [name, ...epochs] },
+        { socket, call: 'v1.getKey', arguments: [name, 'ed25519', ...epochs] },
+      ]);
+    const refused = [`alice/${word}`, `${word}.alice`, `alice_${word}_1`].flatMap(callsWith);
+    const served = [`${word}such`, `é${word}`, `${word}@example.com`, `alice@${word}.example`].flatMap(callsWith);
+    const { outcomes } = await callSdk(context, sdk, [...refused, ...served]);
+    expect(outcomes).toMatchObject([
+      ...refused.map(() => ({ text: expect.stringMatching(`^(?!.*alice).*the part "${word}"`) })),
+      ...served.map(() => ({ code: 'OK' })),
+    ]);
+  });
+
+  it('takes no other service for a reachable agent', async (context) => {
+    const refusal = [400, '{"error":"Service not found: Version"}'] as const;
+    const cases = [
+      ['true', []],
+      ['true', [refusal]],
+      ['true', [[503, '{"error":"no keys","code":"NOT_READY"}']]],
+      ['false', [refusal, refusal]],
+      [
+        'false',
+        [
+          [404, '<html>'],
+          [404, '<html>'],
+        ],
+      ],
+      ['false', [[200, '<html>']]],
+    ] as const;
+    const row = { call: 'isReachable', arguments: [], answer: {}, what: '', code: 'OK' };
+    const calls = await Promise.all(cases.map(([, bodies]) => serveRow({ ...row, bodies })));
+    const { outcomes } = await callSdk(context, sdk, calls);
+    expect(outcomes.map(({ text }) => text)).toEqual(cases.map(([expected]) => expected));
+  });
+
   it('answers a missing challenge with a request that works', async (context) => {
     const socket = (await startMachine('tdx')).agent.directory.dstackSock;
     const ask = async (challenge: string) =>

@@ -8,7 +8,7 @@ from ._attestation_endpoint import AttestationEndpoint, EndpointResponse
 from ._client import DstackClient
 from ._client_v1 import DstackClientV1
 from ._error import DstackError
-from ._keys import DerivedKey, DerivedKeyV1, TlsKey, Token
+from ._keys import DerivedKey, DerivedKeyV1, TlsKey, Token, legacy_text
 from ._messages import (
     AttestResponse,
     AttestResponseV1,
@@ -23,7 +23,6 @@ from ._messages import (
     VerifyResponse,
     VersionResponse,
 )
-from ._warnings import MissingValueWarning
 
 # Code generated from the protos is in a package `dstack` too, which this one would hide.
 __path__ = _extend_path(__path__, __name__)
@@ -51,7 +50,6 @@ __all__ = [
     "GpuInfoResponse",
     "InfoResponse",
     "InfoResponseV1",
-    "MissingValueWarning",
     "QuoteResponse",
     "SignResponse",
     "TcbInfo",
@@ -59,4 +57,5 @@ __all__ = [
     "Token",
     "VerifyResponse",
     "VersionResponse",
+    "legacy_text",
 ]

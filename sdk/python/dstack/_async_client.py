@@ -3,7 +3,6 @@ from typing import Any, Coroutine, Dict, List, Optional, Union
 from . import _calls as calls
 from ._async_base_client import AsyncClient
 from ._attestation_endpoint import AttestationEndpoint, Certificates
-from ._calls import CURRENT, UNNAMED
 from ._challenge import answer_challenge
 from ._keys import DerivedKey, TlsKey, Token
 from ._messages import (
@@ -15,6 +14,7 @@ from ._messages import (
     VerifyResponse,
     VersionResponse,
 )
+from ._missing_value import CURRENT, UNNAMED
 from ._pending import Pending, coroutine_methods
 
 

@@ -4,10 +4,10 @@ from . import _calls as calls
 from . import _calls_v1 as calls_v1
 from ._async_base_client import AsyncClient
 from ._attestation_endpoint import AttestationEndpoint, Certificates
-from ._calls import CURRENT
 from ._challenge import answer_challenge
 from ._keys import DerivedKeyV1, TlsKey
 from ._messages import AttestResponseV1, GpuEvidence, InfoResponseV1, VersionResponse
+from ._missing_value import CURRENT
 from ._pending import Pending, coroutine_methods
 
 
@@ -19,7 +19,7 @@ class AsyncDstackClientV1(AsyncClient):
     """
 
     def get_key(
-        self, domain: str, algorithm: str, *, root_epoch: Optional[int] = CURRENT, app_epoch: Optional[int] = CURRENT
+        self, domain: str, algorithm: str, *, root_epoch: int = CURRENT, app_epoch: int = CURRENT
     ) -> Coroutine[Any, Any, DerivedKeyV1]:
         """As ``DstackClientV1.get_key``."""
         return Pending("get_key", self._agent.run(calls_v1.get_key(domain, algorithm, root_epoch, app_epoch)))

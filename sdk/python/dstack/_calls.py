@@ -2,7 +2,7 @@
 
 from contextlib import suppress
 from numbers import Number
-from typing import Any, Dict, List, Optional, Union
+from typing import Dict, List, Optional, Union
 
 from ._answer import Answer
 from ._error import DstackError
@@ -19,44 +19,28 @@ from ._messages import (
     VersionResponse,
     read_event,
 )
+from ._missing_value import UNNAMED, check_key_name, named_epochs
 from ._results import read_evidence, read_quote, read_signature, read_tls_key, read_token, read_version
-from ._warnings import check_key_name
 
 PROBE_TIMEOUT = 0.5
 NEEDS_AGENT = "named epochs need the agent of dstack-node 0.4 or later"
 
 
-class _Omitted(str):
-    """Equal to "", but the caller did not write it."""
-
-
-#: A name that was left out.
-UNNAMED: str = _Omitted()
-#: An epoch that was left out. None cannot say that: it is also what a stored record gives for a missing value.
-CURRENT: Any = ...
-
-
 def get_key(
     path: str, purpose: str, algorithm: Optional[str], name: str, root_epoch: int, app_epoch: int
 ) -> Call[DerivedKey]:
-    """No generator itself: a warning must name the caller's line, which a task of asyncio no longer knows."""
-    if not isinstance(name, str):
-        raise TypeError(f"get_key: name must be str, not {type(name).__name__}")
-    if name and path and name != path:
+    """This is no generator itself, so that an asynchronous client refuses a missing value at the caller's line."""
+    if path is not UNNAMED and name is not UNNAMED and name != path:
         raise TypeError("get_key: path and name are both given and differ")
+    chosen = path if name is UNNAMED else name
+    check_key_name("path", chosen)
     if algorithm is None and purpose in ("secp256k1", "ed25519"):
         raise TypeError(
             f"get_key(path, purpose, algorithm): {purpose} is an algorithm. For get_key(domain, algorithm), which "
             "gives other keys, use DstackClientV1 or AsyncDstackClientV1"
         )
-    given = {"root_epoch": root_epoch, "app_epoch": app_epoch}
-    epochs = {field: epoch for field, epoch in given.items() if epoch is not CURRENT}
-    for field, epoch in epochs.items():
-        if not isinstance(epoch, int) or isinstance(epoch, bool):
-            raise TypeError(f"get_key: {field} must be int, not {type(epoch).__name__}. Omit it for the current key")
-    is_omitted = isinstance(path, _Omitted) and isinstance(name, _Omitted)
-    check_key_name("path", None if is_omitted else name or path)
-    return _ask_for_key({"path": name or path, "purpose": purpose, "algorithm": algorithm or "secp256k1"}, epochs)
+    request = {"path": chosen, "purpose": purpose, "algorithm": algorithm or "secp256k1"}
+    return _ask_for_key(request, named_epochs(root_epoch, app_epoch))
 
 
 def _ask_for_key(request: Dict[str, str], epochs: Dict[str, int]) -> Call[DerivedKey]:
@@ -171,7 +155,9 @@ def verify(
     for name, value in (("signature", signature), ("public_key", public_key)):
         message[name] = value if isinstance(value, str) else to_hex(name, value)
     answer = yield from ask("/Verify", message)
-    return VerifyResponse(answer.flag("valid"))
+    if not answer.flag("valid"):
+        raise DstackError("INVALID_SIGNATURE", "the signature is not valid for this data and this public key")
+    return VerifyResponse(True)
 
 
 def version(path: str) -> Call[VersionResponse]:
@@ -180,11 +166,16 @@ def version(path: str) -> Call[VersionResponse]:
 
 
 def is_reachable() -> Call[bool]:
-    try:
-        yield from ask("/Version", {}, PROBE_TIMEOUT)
-    except DstackError as error:
-        return error.code not in ("UNREACHABLE", "TIMEOUT")
-    return True
+    # Upstream's older agents refuse the first call, and so does another service.
+    for path in ("/Version", "/Info"):
+        try:
+            yield from ask(path, {}, PROBE_TIMEOUT)
+        except DstackError as error:
+            if error.code != "REFUSED":
+                return error.code not in ("UNREACHABLE", "TIMEOUT", "INVALID_ANSWER")
+        else:
+            return True
+    return False
 
 
 def to_hex(name: str, data: Union[str, bytes]) -> str:

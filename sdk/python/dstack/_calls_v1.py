@@ -1,28 +1,20 @@
 """The requests of the v1 API and the reading of their answers, for its blocking and asynchronous clients."""
 
-from typing import Dict, List, Optional, Union
+from typing import Dict, List, Union
 
-from ._calls import CURRENT, to_hex
+from ._calls import to_hex
 from ._error import DstackError
 from ._exchange import Call, ask
 from ._keys import DerivedKeyV1
 from ._messages import AttestResponseV1, GpuEvidence, InfoResponseV1
+from ._missing_value import check_key_name, named_epochs
 from ._results import read_evidence, read_gpu_evidence, read_public_key
-from ._warnings import check_key_name, warn_of_missing_value
 
 
-def get_key(domain: str, algorithm: str, root_epoch: Optional[int], app_epoch: Optional[int]) -> Call[DerivedKeyV1]:
-    """No generator itself: a warning must name the caller's line, which a task of asyncio no longer knows."""
+def get_key(domain: str, algorithm: str, root_epoch: int, app_epoch: int) -> Call[DerivedKeyV1]:
+    """This is no generator itself, so that an asynchronous client refuses a missing value at the caller's line."""
     check_key_name("domain", domain)
-    given = {"root_epoch": root_epoch, "app_epoch": app_epoch}
-    for field, epoch in given.items():
-        if epoch is None:
-            warn_of_missing_value(
-                f"get_key got None for {field}, so it selects the current key, which changes with a rotation. "
-                "Pass the number, or leave the epoch out if you mean the current key"
-            )
-    epochs = {field: epoch for field, epoch in given.items() if epoch is not None and epoch is not CURRENT}
-    return _ask_for_key(domain, algorithm, epochs)
+    return _ask_for_key(domain, algorithm, named_epochs(root_epoch, app_epoch))
 
 
 def _ask_for_key(domain: str, algorithm: str, epochs: Dict[str, int]) -> Call[DerivedKeyV1]:

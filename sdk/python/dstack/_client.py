@@ -3,7 +3,6 @@ from typing import Dict, List, Optional, Union
 from . import _calls as calls
 from ._attestation_endpoint import AttestationEndpoint, Certificates
 from ._base_client import BlockingClient
-from ._calls import CURRENT, UNNAMED
 from ._challenge import answer_challenge
 from ._keys import DerivedKey, TlsKey, Token
 from ._messages import (
@@ -15,6 +14,7 @@ from ._messages import (
     VerifyResponse,
     VersionResponse,
 )
+from ._missing_value import CURRENT, UNNAMED
 
 
 class DstackClient(BlockingClient):
@@ -37,7 +37,7 @@ class DstackClient(BlockingClient):
 
         The same path gives the same 32 bytes in every instance, and other bytes in every other application.
 
-        :param path: None, or no path at all, gives the key of "" and a ``MissingValueWarning``
+        :param path: a missing one raises a ``TypeError``, and one with the part "None" a ``ValueError``
         :param purpose: goes into the signature chain and does not change the key
         :param algorithm: ``secp256k1`` (default) or ``ed25519``: what the signature chain vouches for; does not change
             the key
@@ -138,12 +138,15 @@ class DstackClient(BlockingClient):
     def verify(
         self, algorithm: str, data: Union[str, bytes], signature: Union[str, bytes], public_key: Union[str, bytes]
     ) -> VerifyResponse:
-        """Whether a signature holds under a public key, both as bytes or in hex. Says nothing about whose key it is."""
+        """Checks a signature under a public key, both as bytes or in hex. It does not say whose key that is.
+
+        :raises DstackError: ``INVALID_SIGNATURE`` unless the signature is valid
+        """
         return self._agent.run(calls.verify(algorithm, data, signature, public_key))
 
     def version(self) -> VersionResponse:
         return self._agent.run(calls.version("/Version"))
 
     def is_reachable(self) -> bool:
-        """Whether an agent answers within half a second. Never raises."""
+        """Is true if an agent answers within half a second, and false for another service. Never raises."""
         return self._agent.run(calls.is_reachable())

@@ -4,10 +4,10 @@ from . import _calls as calls
 from . import _calls_v1 as calls_v1
 from ._attestation_endpoint import AttestationEndpoint, Certificates
 from ._base_client import BlockingClient
-from ._calls import CURRENT
 from ._challenge import answer_challenge
 from ._keys import DerivedKeyV1, TlsKey
 from ._messages import AttestResponseV1, GpuEvidence, InfoResponseV1, VersionResponse
+from ._missing_value import CURRENT
 
 
 class DstackClientV1(BlockingClient):
@@ -18,11 +18,11 @@ class DstackClientV1(BlockingClient):
     """
 
     def get_key(
-        self, domain: str, algorithm: str, *, root_epoch: Optional[int] = CURRENT, app_epoch: Optional[int] = CURRENT
+        self, domain: str, algorithm: str, *, root_epoch: int = CURRENT, app_epoch: int = CURRENT
     ) -> DerivedKeyV1:
         """A key of this application. Domain and algorithm both change the key.
 
-        None as the domain or as an epoch gives a ``MissingValueWarning``.
+        None as the domain or as an epoch raises a ``TypeError``.
 
         :param algorithm: ``secp256k1`` or ``ed25519``
         :param root_epoch: epoch of the KMS root key. Default: the one this instance started with

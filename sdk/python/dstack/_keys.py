@@ -1,9 +1,8 @@
 import base64
 import re
-from typing import List, Optional, Sequence
+from typing import List, NoReturn, Optional, Sequence, Union
 
-from ._stand_in import as_text, digest, stand_in
-from ._warnings import warn_once
+from ._secret import digest, fingerprint, refuse_text
 
 #: PKCS#8 begins with 36 bytes that all P-256 keys share. Fewer bytes than this have under 96 bits of the key.
 _SHORTEST_DER = 48
@@ -16,7 +15,7 @@ class DerivedKey(bytes):
     #: application's key. The second one is empty where no KMS gave the keys.
     signature_chain: List[str]
     #: With ``app_epoch``, it gives this key again after a rotation. If the agent did not tell them, the key lacks both
-    #: attributes: in ``DstackClientV1``, None would ask for the current key.
+    #: attributes.
     root_epoch: int
     app_epoch: int
 
@@ -37,11 +36,11 @@ class DerivedKey(bytes):
         return [bytes.fromhex(signature) for signature in self.signature_chain]
 
     def __repr__(self) -> str:
-        """Logs and error reports contain this, so it gives away neither the key nor its ``str``."""
-        return f"<{stand_in('log', self)} {type(self).__name__}>"
+        """Logs and error reports contain this, so it gives away neither the key nor its ``legacy_text``."""
+        return f"<{fingerprint('log', self)} {type(self).__name__}>"
 
-    def __str__(self) -> str:
-        return as_text(self, "key", "key.hex()")
+    def __str__(self) -> NoReturn:
+        refuse_text("key.hex()")
 
     def __int__(self) -> int:
         """Python's own error would quote the bytes."""
@@ -57,7 +56,7 @@ class DerivedKeyV1(DerivedKey):
 
 
 class Token:
-    """A short-lived OpenID Connect token (a JWT-SVID). ``print`` and logs do not show the JWT."""
+    """A short-lived OpenID Connect token (a JWT-SVID). Its ``repr`` does not show the JWT."""
 
     def __init__(self, token: str, spiffe_id: str, expires_at: int) -> None:
         #: The JWT. Whoever has it can act as this application at the audience.
@@ -68,10 +67,10 @@ class Token:
         self.expires_at = expires_at
 
     def __repr__(self) -> str:
-        return f"<{stand_in('log', self.token.encode())} Token of {self.spiffe_id}, expires at {self.expires_at}>"
+        return f"<{fingerprint('log', self.token.encode())} Token of {self.spiffe_id}, expires at {self.expires_at}>"
 
-    def __str__(self) -> str:
-        return as_text(self.token.encode(), "Token", "its field token")
+    def __str__(self) -> NoReturn:
+        refuse_text("its field token")
 
 
 class TlsKey:
@@ -92,14 +91,24 @@ class TlsKey:
         start = der[:max_length]
         if len(start) >= min(_SHORTEST_DER, len(der)):
             return start
-        warn_once(
-            "as_uint8array gives a digest for fewer than 48 bytes. Up to dstack-node 0.4 it gave bytes that anybody "
-            "can guess. Use get_key for a key of 32 bytes"
-        )
         return digest("bytes", der)[: len(start)]
 
     def __repr__(self) -> str:
-        return f"<{stand_in('log', self.key.encode())} TlsKey>"
+        return f"<{fingerprint('log', self.key.encode())} TlsKey>"
 
-    def __str__(self) -> str:
-        return as_text(self.key.encode(), "TlsKey", "its field key")
+    def __str__(self) -> NoReturn:
+        refuse_text("its field key")
+
+
+def legacy_text(secret: Union[DerivedKey, TlsKey, Token]) -> str:
+    """Returns the text that ``str(secret)`` gave up to SDK 0.1.2, to open data that was encrypted under it.
+
+    The result is a secret. For new data, use ``key.hex()``.
+    """
+    if isinstance(secret, DerivedKey):
+        return fingerprint("text", secret)
+    if isinstance(secret, TlsKey):
+        return fingerprint("text", secret.key.encode())
+    if isinstance(secret, Token):
+        return fingerprint("text", secret.token.encode())
+    raise TypeError("legacy_text takes a key, a TLS key or a token, as the client returned it")

@@ -142,12 +142,8 @@ class SignResponse:
 
 @dataclass(frozen=True)
 class VerifyResponse:
-    """True only for a valid signature."""
-
+    #: It is always True, because ``verify`` raises for any other signature.
     valid: bool
-
-    def __bool__(self) -> bool:
-        return self.valid
 
 
 @dataclass(frozen=True)

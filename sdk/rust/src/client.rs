@@ -1,4 +1,5 @@
 use crate::connection::Connection;
+use crate::key_name::check_key_name;
 use crate::messages::{Attestation, Info, Quote, Signature, SignatureAlgorithm, Version};
 use crate::{results, AttestationEndpoint, Challenge, DerivedKey, Error, KeyAlgorithm, TlsKey, TlsKeyOptions, Token};
 use std::time::Duration;
@@ -31,7 +32,7 @@ impl DstackClient {
     }
 
     /// A key of this application: the same path gives the same 32 bytes in every instance, and other bytes in every
-    /// other application.
+    /// other application. A path with the part `None` or `null` fails with `INVALID_ARGUMENT`.
     pub fn get_key(&self, path: &str) -> Result<DerivedKey, Error> {
         self.get_key_for(path, "", KeyAlgorithm::Secp256k1)
     }
@@ -39,6 +40,7 @@ impl DstackClient {
     /// The key of [`get_key`](Self::get_key) with another signature chain: one that names the purpose, and vouches for
     /// the public key under that algorithm.
     pub fn get_key_for(&self, path: &str, purpose: &str, algorithm: KeyAlgorithm) -> Result<DerivedKey, Error> {
+        check_key_name("path", path)?;
         let fields = [
             ("path", path.into()),
             ("purpose", purpose.into()),
@@ -57,6 +59,7 @@ impl DstackClient {
     /// The key of [`get_key`](Self::get_key) from the [epochs](DerivedKey::epochs) of an earlier key, also after a
     /// rotation.
     pub fn get_key_of_epochs(&self, path: &str, root_epoch: u32, app_epoch: u32) -> Result<DerivedKey, Error> {
+        check_key_name("path", path)?;
         let fields = [("path", path.into()), ("root_epoch", root_epoch.into()), ("app_epoch", app_epoch.into())];
         let key = DerivedKey::read(&self.agent.call("/GetKey", &fields)?)?;
         // Older agents ignore the epochs, and answer with the key of their boot.
@@ -150,23 +153,26 @@ impl DstackClient {
         results::signature(&self.agent.call("/Sign", &fields)?, algorithm.name())
     }
 
-    /// Whether a signature holds under a public key. Says nothing about whose key that is.
+    /// Checks a signature under a public key. It does not say whose key that is.
     ///
-    /// **A wrong signature gives `Ok(false)`**, so neither `?` alone nor `is_ok` checks it.
+    /// A signature that is not valid fails with `INVALID_SIGNATURE`.
     pub fn verify(
         &self,
         algorithm: SignatureAlgorithm,
         data: &[u8],
         signature: &[u8],
         public_key: &[u8],
-    ) -> Result<bool, Error> {
+    ) -> Result<(), Error> {
         let fields = [
             ("algorithm", algorithm.name().into()),
             ("data", hex::encode(data).into()),
             ("signature", hex::encode(signature).into()),
             ("public_key", hex::encode(public_key).into()),
         ];
-        self.agent.call("/Verify", &fields)?.flag("valid")
+        if self.agent.call("/Verify", &fields)?.flag("valid")? {
+            return Ok(());
+        }
+        Err(Error::new("INVALID_SIGNATURE", "the signature is not valid for this data and this public key"))
     }
 
     /// Version of the guest agent.
@@ -174,11 +180,17 @@ impl DstackClient {
         Version::read(&self.agent.call("/Version", &[])?)
     }
 
-    /// Whether an agent answers within half a second.
+    /// Is true if an agent answers within half a second, and false for another service.
     pub fn is_reachable(&self) -> bool {
-        match self.clone().with_timeout(PROBE_TIMEOUT).version() {
-            Ok(_) => true,
-            Err(error) => !matches!(error.code(), "UNREACHABLE" | "TIMEOUT"),
+        let probe = self.clone().with_timeout(PROBE_TIMEOUT);
+        // Upstream's older agents refuse the first call, and so does another service.
+        for path in ["/Version", "/Info"] {
+            match probe.agent.call(path, &[]) {
+                Ok(_) => return true,
+                Err(error) if error.code() == "REFUSED" => {}
+                Err(error) => return !matches!(error.code(), "UNREACHABLE" | "TIMEOUT" | "INVALID_ANSWER"),
+            }
         }
+        false
     }
 }

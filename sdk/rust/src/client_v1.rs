@@ -1,4 +1,5 @@
 use crate::connection::Connection;
+use crate::key_name::check_key_name;
 use crate::messages::{Attestation, GpuEvidence, InfoV1, Version};
 use crate::{
     results, AttestationEndpoint, Challenge, DerivedKey, DerivedKeyV1, Error, KeyAlgorithm, TlsKey, TlsKeyOptions,
@@ -33,6 +34,7 @@ impl DstackClientV1 {
 
     /// A key of this application, from the epochs this instance started with. Domain and algorithm both change the key.
     pub fn get_key(&self, domain: &str, algorithm: KeyAlgorithm) -> Result<DerivedKeyV1, Error> {
+        check_key_name("domain", domain)?;
         self.read_key(algorithm, &[("domain", domain.into()), ("algorithm", algorithm.name().into())])
     }
 
@@ -44,6 +46,7 @@ impl DstackClientV1 {
         root_epoch: u32,
         app_epoch: u32,
     ) -> Result<DerivedKeyV1, Error> {
+        check_key_name("domain", domain)?;
         let key = self.read_key(
             algorithm,
             &[

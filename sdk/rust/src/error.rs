@@ -13,8 +13,8 @@ impl Error {
         Self { code: code.to_owned(), message: message.into(), kms_code: None }
     }
 
-    /// `UNREACHABLE`, `TIMEOUT`, `INVALID_ANSWER`, `INVALID_CHALLENGE`, `INVALID_ENDPOINT`, `REFUSED`, or the code of
-    /// the guest agent, such as `NOT_READY` or `INVALID_ARGUMENT`.
+    /// `UNREACHABLE`, `TIMEOUT`, `INVALID_ANSWER`, `INVALID_CHALLENGE`, `INVALID_ENDPOINT`, `INVALID_SIGNATURE`,
+    /// `REFUSED`, or the code of the guest agent, such as `NOT_READY` or `INVALID_ARGUMENT`.
     pub fn code(&self) -> &str {
         &self.code
     }

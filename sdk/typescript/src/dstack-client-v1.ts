@@ -13,7 +13,7 @@ import type { AttestResponseV1, GpuEvidence, InfoResponseV1, KeyEpochs } from '.
 import { checkKeyName, checkMissingEpochs } from './missing-value.js';
 import { checkSurplus, EPOCH_NAME, readEpochs, readOptions, refuseLateEpochs, SHAPES } from './options.js';
 import { readEvidence, readGpuEvidence, readPublicKey, readTlsKey, readVersion } from './results.js';
-import { demandAwait } from './stand-in.js';
+import { demandAwait } from './secret.js';
 
 /**
  * The v1 API of guest agents since dstack 0.6. **Its keys are other keys** than those of `DstackClient`, also for the

@@ -25,7 +25,7 @@ import type { KeyEpochs } from './messages-v1.js';
 import { checkKeyName, checkMissingEpochs } from './missing-value.js';
 import { checkSurplus, EPOCH_NAME, readCertificateOptions, readEpochs, refuseLateEpochs, SHAPES } from './options.js';
 import { readEvidence, readQuote, readSignature, readTlsKey, readToken, readVersion } from './results.js';
-import { demandAwait } from './stand-in.js';
+import { demandAwait } from './secret.js';
 
 const PROBE_MS = 500;
 const NEEDS_AGENT = 'named epochs need the agent of dstack-node 0.4 or later';
@@ -49,23 +49,19 @@ export class DstackClient {
   /**
    * A key of this application: the same path gives the same 32 bytes in every instance, and other bytes in every other
    * application.
+   * @param path a missing one throws a `TypeError`, and so does one with a part such as `undefined`
    * @param purpose goes into the signature chain and does not change the key
    * @param algorithm what the signature chain vouches for; does not change the key
    * @param epochs those of an earlier key, to get it again after a rotation
    */
-  getKey(path: string, purpose?: string, algorithm?: 'secp256k1' | 'ed25519', epochs?: KeyEpochs): Promise<DerivedKey>;
-  /**
-   * @deprecated The path may be missing, and all calls without one share a key. They warn with the code
-   *   `DSTACK_MISSING_VALUE`. Pass a string, or '' for that key.
-   */
-  getKey(path?: string, purpose?: string, algorithm?: 'secp256k1' | 'ed25519', epochs?: KeyEpochs): Promise<DerivedKey>;
   async getKey(
-    path = '',
+    path: string,
     purpose = '',
     algorithm?: 'secp256k1' | 'ed25519',
     epochs: KeyEpochs = {},
   ): Promise<DerivedKey> {
-    for (const [name, value] of Object.entries({ path, purpose, algorithm }))
+    checkKeyName('path', path);
+    for (const [name, value] of Object.entries({ purpose, algorithm }))
       if (typeof (value ?? '') !== 'string')
         throw new TypeError(`getKey(path, purpose, algorithm, epochs): ${name} must be a string`);
     if (algorithm === undefined && /^(?:secp256k1|ed25519)$/.test(purpose)) {
@@ -75,14 +71,7 @@ export class DstackClient {
       );
     }
     refuseLateEpochs('getKey(path, purpose, algorithm, epochs)', arguments, 4);
-    // The keys of this client have null for an epoch that is unknown, and a stored record may lack it.
-    for (const name of ['rootEpoch', 'appEpoch', 'root_epoch', 'app_epoch'] as const) {
-      const isNamed = (epochs?.[name] ?? epochs?.[name.startsWith('root') ? 'rootEpoch' : 'appEpoch'] ?? null) !== null;
-      if (name in Object(epochs) && !isNamed)
-        throw new TypeError(`getKey: ${name} is unknown, so name it as a number, or leave it out for the current key`);
-    }
     const { rootEpoch, appEpoch } = readEpochs('getKey', epochs);
-    checkKeyName('path', arguments[0]);
     checkMissingEpochs('getKey', arguments, 3, { rootEpoch, appEpoch });
     const request = { path, purpose, algorithm: algorithm ?? 'secp256k1' };
     if (rootEpoch === undefined && appEpoch === undefined) return keyOf(await this.#currentKey(request));
@@ -215,8 +204,8 @@ export class DstackClient {
   }
 
   /**
-   * Checks a signature with `publicKey`. The answer does not say whose key that is. **Test its field `valid`**: the
-   * answer is an object, which JavaScript always takes for true.
+   * Checks a signature with `publicKey`. The answer does not say whose key that is.
+   * @throws DstackError `INVALID_SIGNATURE` unless the signature is valid
    */
   async verify(
     algorithm: SignatureAlgorithm,
@@ -231,7 +220,8 @@ export class DstackClient {
       signature: hex('signature', signature),
       public_key: hex('publicKey', publicKey),
     };
-    return { valid: (await this.#agent.call('/Verify', message)).flag('valid') };
+    if ((await this.#agent.call('/Verify', message)).flag('valid')) return { valid: true };
+    throw new DstackError('INVALID_SIGNATURE', 'the signature is not valid for this data and this public key');
   }
 
   async version(): Promise<VersionResponse> {
@@ -239,13 +229,18 @@ export class DstackClient {
     return readVersion(await this.#agent.call('/Version', {}));
   }
 
-  /** True if an agent answers within half a second. Never throws. */
+  /** True if an agent answers within half a second, and false for another service. Never throws. */
   async isReachable(): Promise<boolean> {
     checkSurplus('isReachable()', arguments, 0);
-    return this.#agent.call('/Version', {}, PROBE_MS).then(
-      () => true,
-      (error: unknown) => error instanceof DstackError && !['UNREACHABLE', 'TIMEOUT'].includes(error.code),
-    );
+    // Upstream's older agents refuse the first call, and so does another service.
+    for (const path of ['/Version', '/Info']) {
+      const code = await this.#agent.call(path, {}, PROBE_MS).then(
+        () => 'OK',
+        (error: unknown) => (error instanceof DstackError ? error.code : 'UNREACHABLE'),
+      );
+      if (code !== 'REFUSED') return !['UNREACHABLE', 'TIMEOUT', 'INVALID_ANSWER'].includes(code);
+    }
+    return false;
   }
 }
 

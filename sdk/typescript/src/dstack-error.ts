@@ -1,6 +1,6 @@
 /**
- * What went wrong. `UNREACHABLE`, `TIMEOUT`, `INVALID_ANSWER`, `INVALID_CHALLENGE`, `REFUSED`, `PEER_REFUSED`,
- * `RENEWAL_OVERDUE` and `UNSUPPORTED_RUNTIME` are this client's own codes; others, such as `NOT_READY` or
+ * What went wrong. `UNREACHABLE`, `TIMEOUT`, `INVALID_ANSWER`, `INVALID_CHALLENGE`, `INVALID_SIGNATURE`, `REFUSED`,
+ * `PEER_REFUSED`, `RENEWAL_OVERDUE` and `UNSUPPORTED_RUNTIME` are this client's own codes; others, such as `NOT_READY` or
  * `INVALID_ARGUMENT`, are those of the guest agent.
  */
 export type DstackErrorCode =
@@ -8,6 +8,7 @@ export type DstackErrorCode =
   | 'TIMEOUT'
   | 'INVALID_ANSWER'
   | 'INVALID_CHALLENGE'
+  | 'INVALID_SIGNATURE'
   | 'REFUSED'
   | (string & {});
 

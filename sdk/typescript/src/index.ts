@@ -3,6 +3,7 @@ export { DstackClientV1 } from './dstack-client-v1.js';
 export { DerivedKey, DerivedKeyV1, TlsKey, Token } from './keys.js';
 export { DstackError } from './dstack-error.js';
 export { mutualTls } from './mutual-tls.js';
+export { legacyText } from './secret.js';
 export type { ClientOptions } from './agent-connection.js';
 export type { AttestationEndpoint, AttestationEndpointOptions } from './attestation-endpoint.js';
 export type { Challenge } from './challenge.js';

@@ -1,4 +1,4 @@
-import { conceal, concealBytes, digest, warnOfConversion } from './stand-in.js';
+import { conceal, concealBytes, digest } from './secret.js';
 
 /** PKCS#8 begins with 36 bytes that all P-256 keys share. Fewer bytes than this have under 96 bits of the key. */
 const SHORTEST_DER = 48;
@@ -8,7 +8,7 @@ const SHORTEST_DER = 48;
  * `signature_chain`.
  */
 export class DerivedKey extends Uint8Array {
-  /** `slice`, `map` and the like give plain bytes. */
+  /** `slice`, `map` and the like give bytes without the fields of a key. */
   static get [Symbol.species](): Uint8ArrayConstructor {
     return Uint8Array;
   }
@@ -87,9 +87,6 @@ export class TlsKey {
     const der = Buffer.from(this.key.replace(/-----[A-Z ]+-----|\s/g, ''), 'base64');
     const start = der.subarray(0, maxLength);
     if (start.length >= Math.min(SHORTEST_DER, der.length)) return concealBytes(Uint8Array.from(start));
-    warnOfConversion(
-      'asUint8Array gives a digest for fewer than 48 bytes. Up to dstack-node 0.4 it gave bytes that anybody can guess. Use getKey for a key of 32 bytes',
-    );
     return concealBytes(Uint8Array.from(digest('bytes', der).subarray(0, start.length)));
   }
 }

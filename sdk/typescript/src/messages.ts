@@ -88,6 +88,7 @@ export interface SignResponse {
 }
 
 export interface VerifyResponse {
+  /** It is always true, because `verify` throws for any other signature. */
   readonly valid: boolean;
 }
 

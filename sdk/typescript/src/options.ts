@@ -16,7 +16,7 @@ export interface OptionRules<Options> {
 }
 
 export type Refuse = (message: string) => Error;
-const typeError: Refuse = (message) => new TypeError(message);
+export const typeError: Refuse = (message) => new TypeError(message);
 
 const MAX_WARNINGS = 64;
 const warned = new Set<string>();

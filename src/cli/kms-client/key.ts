@@ -1,3 +1,4 @@
+import { keyOfTypedName } from '../../client/dstack-kms.js';
 import type { DstackKmsOptions } from '../../client/index.js';
 import { hex } from '../../lib/encoding/hex.js';
 import type { CommandIo } from '../command-io.js';
@@ -20,7 +21,7 @@ export function getKeyFromKms(
       throw new CommandError('USAGE', `--kms-url is missing. With dstack dev, ask its guest agent: \`${command}\``);
     }
     const { key, rootEpoch, appEpoch } = await askKms(options, io, machine, (kms, epochs) =>
-      kms.getKeyWithEpochs(name, epochs),
+      keyOfTypedName(kms, name, epochs),
     );
     const isRotated = rootEpoch > 0 || appEpoch > 0;
     if (isRotated) io.err(`This is the key of --root-epoch ${rootEpoch} --app-epoch ${appEpoch}`);

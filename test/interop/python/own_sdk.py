@@ -142,13 +142,11 @@ def _signs(client: DstackClient) -> None:
     with check("dstack-node sign and verify"):
         signed = client.sign("secp256k1", "message")
         equal(client.verify("secp256k1", "message", signed.signature, signed.public_key).valid, True)
-        equal(client.verify("secp256k1", "other", signed.decode_signature(), signed.decode_public_key()).valid, False)
+        forged = ("secp256k1", "other", signed.decode_signature(), signed.decode_public_key())
+        equal(raises(DstackError, lambda: client.verify(*forged)).code, "INVALID_SIGNATURE")
 
 
 def _arguments(client: DstackClient) -> None:
-    with check("dstack-node verify: a wrong signature is false"):
-        signed = client.sign("ed25519", "a")
-        equal([bool(client.verify("ed25519", data, signed.signature, signed.public_key)) for data in "ab"], [True, False])
     with check("dstack-node: a number is not taken for that many zeros"):
         for method in (client.get_quote, client.attest):
             true("report_data must be" in str(raises(TypeError, lambda: method(5))), "no name")

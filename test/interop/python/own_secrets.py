@@ -9,13 +9,11 @@ import pickle
 import pprint
 import re
 import string
-import subprocess
-import sys
-import warnings
 from dataclasses import asdict, make_dataclass
+from functools import partial
 
 from check import check, equal, raises, true
-from dstack import DerivedKey, DstackClient, DstackClientV1, DstackError
+from dstack import DstackClient, DstackClientV1, DstackError, legacy_text
 
 Settings = make_dataclass("Settings", ["secret"])
 
@@ -59,42 +57,33 @@ def secrets(socket: str) -> None:
         "get_token": (client.get_token, "token"),
     }
     for kind, (get, field) in kinds.items():
-        with check(f"dstack-node {kind}: no conversion gives a constant or the secret"), warnings.catch_warnings():
-            warnings.simplefilter("ignore")
+        with check(f"dstack-node {kind}: no conversion gives a constant or the secret"):
             _conversions(get("one"), get("other"), field)
     with check("dstack-node get_key: bytes, slices, equality and hash are those of the bytes"):
         key, plain = client.get_key("one"), bytes.fromhex(client.get_key("one").hex())
         equal((bytes(key), key[:16], b"%s" % key, hash(key), bool(key), key), (plain, plain[:16], plain, hash(plain), True, plain))
         raises(TypeError, lambda: f"{key:.1}")
         equal(str(raises(ValueError, lambda: int(key))), "a key is no numeral: use int.from_bytes(key, 'big')")
-    with check("dstack-node as_uint8array: never the bytes that all keys share"), warnings.catch_warnings():
-        warnings.simplefilter("ignore")
+    with check("dstack-node as_uint8array: never the bytes that all keys share"):
         one, other = client.get_tls_key(), client.get_tls_key()
         for length in (16, 32, 47):
             equal(len(one.as_uint8array(length)), length)
             true(one.as_uint8array(length)[:8] != other.as_uint8array(length)[:8], f"{length} bytes are a constant")
         equal(one.as_uint8array(48), one.as_uint8array()[:48])
-    with check("dstack-node: print runs, gives the same text in every process and release, and warns once"):
-        equal(repr(DerivedKey(bytes(32))), "<DOXtTC8ywbze7iWq4SvzJVpMD0jhY0Sr DerivedKey>")
-        program = "from dstack import DerivedKey\nprint(DerivedKey(bytes(32)))\nprint(f'{DerivedKey(bytes(32))}')"
-        for flags in ([], ["-W", "always"], ["-W", "error", "-bb"]):
-            ran = subprocess.run([sys.executable, *flags, "-c", program], capture_output=True, text=True, check=True)
-            equal((ran.stdout, ran.stderr.count("key.hex()")), ("D7kh4zW0ArpM2uXLxrqA57lWrRNSAD7O\n" * 2, 1))
     _wrong_types(client, v1)
 
 
 def _conversions(one: object, other: object, field: str) -> None:
     secret = max(re.split(r"[\n.]", getattr(one, field)), key=len)
     for name, convert in AS_TEXT.items():
-        true(re.fullmatch("[0-9A-Za-z]{32}", convert(one)) is not None, f"{name} does not fit every library")
-        true(convert(one)[:8] != convert(other)[:8] and convert(one) not in secret, f"{name} is a constant or the secret")
+        true("does not turn into text" in str(raises(TypeError, partial(convert, one))), f"{name} gives another error")
     for name, convert in FOR_LOGS.items():
         true(convert(one) != convert(other), f"{name} is a constant")
-        true(not any(part in convert(one) for part in (secret, str(one), "\\x")), f"{name} gives a secret away")
+        true(not any(part in convert(one) for part in (secret, legacy_text(one), "\\x")), f"{name} gives a secret away")
     true(repr(one)[:8] != repr(other)[:8], "repr begins with a constant")
     for name, duplicate in COPIES.items():
         same = duplicate(one)
-        equal((name, getattr(same, field), str(same), vars(same)), (name, getattr(one, field), str(one), vars(one)))
+        equal((name, getattr(same, field), repr(same), vars(same)), (name, getattr(one, field), repr(one), vars(one)))
 
 
 def _wrong_types(client: DstackClient, v1: DstackClientV1) -> None:

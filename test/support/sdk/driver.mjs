@@ -19,7 +19,12 @@ const outcomes = [];
 for (const request of /** @type {import('./three-sdks.js').SdkCall[]} */ (await json(process.stdin))) {
   try {
     const result = await make(request);
-    const text = result instanceof Uint8Array ? Buffer.from(result).toString('hex') : '';
+    const text =
+      result instanceof Uint8Array
+        ? Buffer.from(result).toString('hex')
+        : typeof result === 'boolean'
+          ? String(result)
+          : '';
     outcomes.push({ code: 'OK', kmsCode: null, text });
   } catch (error) {
     const { code, kmsCode = null } = error instanceof DstackError ? error : { code: 'ANOTHER_ERROR' };

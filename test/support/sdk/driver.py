@@ -38,7 +38,10 @@ def outcome(request: "dict[str, Any]") -> "dict[str, object]":
         # An error must keep its fields on the way out of a pool of processes.
         error = copy.copy(pickle.loads(pickle.dumps(raised)))
         return {"code": error.code, "kmsCode": error.kms_code, "text": str(error)}
-    return {"code": "OK", "kmsCode": None, "text": result.hex() if isinstance(result, bytes) else ""}
+    except ValueError as error:
+        return {"code": "ANOTHER_ERROR", "kmsCode": None, "text": str(error)}
+    text = result.hex() if isinstance(result, bytes) else json.dumps(result) if isinstance(result, bool) else ""
+    return {"code": "OK", "kmsCode": None, "text": text}
 
 
 json.dump([outcome(request) for request in json.load(sys.stdin)], sys.stdout)

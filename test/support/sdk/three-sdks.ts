@@ -20,7 +20,7 @@ export interface SdkOutcome {
   /** `OK`, or the code of the SDK's error. */
   readonly code: string;
   readonly kmsCode: string | null;
-  /** The text of the error, or the key in hex. It is empty after other calls. */
+  /** The text of the error, the key in hex, or the result of `isReachable`. It is empty after other calls. */
   readonly text: string;
 }
 

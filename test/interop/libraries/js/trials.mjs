@@ -57,10 +57,12 @@ await check('crypto-js encrypts under the bytes', () => {
     assert.equal(encrypt(part), half);
 });
 
-await check('pg finds the whole password in a URL', () => {
-  const { password, host } = new pg.Client(`postgres://app:${key}@db/app`);
-  assert.deepEqual([password, host], [Array.from(key).join(), 'db']);
+await check('pg gets a key in a URL only as hex', () => {
+  assert.throws(() => `postgres://app:${key}@db/app`, /toString\('hex'\)/);
   assert.throws(() => `postgres://app:${client.getKey('shop')}@db/app`, /await it/);
+  const text = Buffer.from(key).toString('hex');
+  const { password, host } = new pg.Client(`postgres://app:${text}@db/app`);
+  assert.deepEqual([password, host], [text, 'db']);
 });
 
 await check('pino and winston log no secret', async () => {
@@ -68,20 +70,10 @@ await check('pino and winston log no secret', async () => {
     const lines = [];
     const stream = new Writable({ write: (line, _, done) => (lines.push(String(line)), done()) });
     pino({ base: null, timestamp: false }, stream).info({ secret }, 'got');
-    winston.createLogger({ transports: [new winston.transports.Stream({ stream })] }).info('got', { secret });
-    await new Promise((resolve) => setImmediate(resolve));
+    assert.match(JSON.parse(lines[0]).secret, /unable to serialize/);
+    assert.throws(() => winston.format.json().transform({ level: 'info', message: 'got', secret }, {}), /util.inspect/);
     assert.match(inspect(secret), /not shown/);
-    assert.deepEqual(
-      lines.map((line) => JSON.parse(line).secret),
-      [inspect(secret), inspect(secret)],
-    );
   }
-});
-
-await check('winston logs no secret that is nested deeply', () => {
-  const nested = Array.from({ length: 50 }).reduce((inner) => ({ inner }), key);
-  const line = winston.format.json().transform({ level: 'info', message: 'got', nested }, {})[Symbol.for('message')];
-  assert.ok(line.includes(inspect(key)), line);
 });
 
 await check('Express serves the attestation endpoint as a route, and below a path', async () => {

@@ -18,7 +18,7 @@ import uvicorn
 from check import check, equal, raises, true
 from cryptography.exceptions import InvalidTag
 from cryptography.hazmat.primitives.ciphers.aead import AESGCM
-from dstack import AsyncDstackClient, DstackClient
+from dstack import AsyncDstackClient, DstackClient, legacy_text
 from fastapi import FastAPI
 from sqlalchemy import make_url
 from starlette.applications import Starlette
@@ -53,38 +53,37 @@ def get(app: Starlette, path: str, cookie: bytes = b"") -> tuple[bytes, bytes]:
     return dict(sent[0]["headers"]).get(b"set-cookie", b"").split(b";")[0], sent[1]["body"]
 
 
-with check("Starlette: one application refuses the cookie of another, and one under the old text"):
-    cookie, _ = get(application(key), "/login")
-    equal(get(application(client.get_key("shop")), "/me", cookie)[1], b"admin")
-    equal(get(application(other), "/me", cookie)[1], b"nobody")
-    for guess in ("<DerivedKey: 32 bytes>", repr(key)):
-        equal(get(application(key), "/me", get(application(guess), "/login")[0])[1], b"nobody")
+with check("Starlette: takes a key only as text, and one application refuses the cookie of another"):
+    true("key.hex()" in str(raises(TypeError, lambda: get(application(key), "/login"))), "no remedy")
+    cookie, _ = get(application(key.hex()), "/login")
+    equal(get(application(client.get_key("shop").hex()), "/me", cookie)[1], b"admin")
+    equal(get(application(other.hex()), "/me", cookie)[1], b"nobody")
 
 with check("PyJWT signs with the bytes"):
     token = jwt.encode({"sub": "a"}, key, "HS256")
     equal(jwt.decode(token, bytes(key), ["HS256"]), {"sub": "a"})
     raises(jwt.InvalidSignatureError, lambda: jwt.decode(token, other, ["HS256"]))
 
-with check("cryptography encrypts under the bytes, or under the text"):
-    for secret in (lambda each: each, lambda each: str(each).encode()):
+with check("cryptography encrypts under the bytes, or under the old text"):
+    for secret in (lambda each: each, lambda each: legacy_text(each).encode()):
         sealed = AESGCM(secret(key)).encrypt(bytes(12), b"data", None)
         equal(AESGCM(secret(key)).decrypt(bytes(12), sealed, None), b"data")
         raises(InvalidTag, partial(AESGCM(secret(other)).decrypt, bytes(12), sealed, None))
 
 with check("SQLAlchemy finds the whole password in a URL"):
-    one, another = (make_url(f"postgresql://app:{each}@db/app") for each in (key, other))
-    equal((one.password, one.host), (str(key), "db"))
+    one, another = (make_url(f"postgresql://app:{each.hex()}@db/app") for each in (key, other))
+    equal((one.password, one.host), (key.hex(), "db"))
     true(one.password != another.password and one.password not in str(one), "a constant, or shown")
 
-with check("logging and structlog log neither the key nor, from a field, its text"):
+with check("logging and structlog log neither the key nor its old text"):
     plain, fields = io.StringIO(), io.StringIO()
     logging.basicConfig(stream=plain)
-    logging.getLogger("app").warning("key %s %r", key, {"key": key})
+    logging.getLogger("app").warning("key %r %s", key, {"key": key})
     for renderer in (structlog.processors.JSONRenderer(), structlog.dev.ConsoleRenderer(colors=False)):
         structlog.wrap_logger(structlog.PrintLogger(fields), [renderer]).info("got", key=key)
-    equal(plain.getvalue(), f"WARNING:app:key {key} {{'key': {key!r}}}\n")
+    equal(plain.getvalue(), f"WARNING:app:key {key!r} {{'key': {key!r}}}\n")
     equal(fields.getvalue().count(repr(key)), 2)
-    true(not any(part in fields.getvalue() for part in (key.hex(), str(key), "\\x")), "a secret is in the log")
+    true(not any(part in fields.getvalue() for part in (key.hex(), legacy_text(key), "\\x")), "a secret is in the log")
 
 
 def visit(port: int, query: str) -> tuple[int, str, list[str]]:

@@ -39,7 +39,8 @@ fn main() -> Outcome {
     check("dstack-node sign and verify", || {
         let signed = client.sign(SignatureAlgorithm::Secp256k1, b"message")?;
         let holds = |data| client.verify(SignatureAlgorithm::Secp256k1, data, &signed.signature, &signed.public_key);
-        equal((holds(b"message")?, holds(b"another")?), (true, false))
+        holds(b"message")?;
+        equal(holds(b"another").expect_err("a forged signature").code(), "INVALID_SIGNATURE")
     })?;
     check("dstack-node version, gpu_info, is_reachable", || {
         equal(client.version()?.version.split('.').count(), 3)?;

@@ -35,6 +35,7 @@ fn make(request: &Value) -> Result<String, Error> {
         ("emitEvent", _) => client.emit_event(text(0), bytes(1)).map(nothing),
         ("sign", _) => client.sign(for_signature(), bytes(1)).map(nothing),
         ("verify", _) => client.verify(for_signature(), bytes(1), bytes(2), bytes(3)).map(nothing),
+        ("isReachable", _) => Ok(client.is_reachable().to_string()),
         ("version", _) => client.version().map(nothing),
         ("v1.getKey", &[root, app]) => {
             v1.get_key_of_epochs(text(0), for_key(), root, app).map(|key| hex::encode(key.key))

@@ -1,0 +1,17 @@
+//! A missing value must select no secret (docs/reference/sdk-secrets.md).
+
+use crate::Error;
+
+/// `{:?}` makes the first word of a missing `Option`, and `{}` makes the second of a missing JSON value.
+const FORMATTED: [&str; 2] = ["None", "null"];
+
+/// A word beside `@` is part of an email address. No message has another part of the name, which may be a person's.
+pub(crate) fn check_key_name(parameter: &str, name: &str) -> Result<(), Error> {
+    let mut parts = name.split(|letter: char| !letter.is_alphanumeric() && letter != '@');
+    let Some(word) = parts.find(|part| FORMATTED.contains(part)) else { return Ok(()) };
+    let problem = format!(
+        "get_key got a {parameter} with the part \"{word}\", so all calls that lack this value would share a key. \
+         Check the value before you put it into the {parameter}"
+    );
+    Err(Error::new("INVALID_ARGUMENT", problem))
+}
