@@ -4,6 +4,7 @@ import { resolve } from 'node:path';
 import { generateIdentity, identityToRecipient } from 'age-encryption';
 import { type Checkout, curl, readJson, type Untyped } from './checkout.ts';
 import { getKey, withDev, withKms } from './services.ts';
+import { acceptTaggedImage } from './tagged-image.ts';
 
 /** A development system that runs the application in `project`. */
 const FLEET = { folder: 'fleet', options: '--compose project/compose.yaml' };
@@ -18,7 +19,8 @@ export interface Observer {
 
 export async function writeFleet(release: Checkout): Promise<void> {
   mkdirSync('project');
-  writeFileSync('project/compose.yaml', 'services:\n  web:\n    image: web\n    environment: [TOKEN]\n');
+  const image = `web@sha256:${'ab'.repeat(32)}`;
+  writeFileSync('project/compose.yaml', `services:\n  web:\n    image: ${image}\n    environment: [TOKEN]\n`);
   writeFileSync('project/.env', `TOKEN='größe $1 "two"'\n`);
   await withDev(release, FLEET, async ({ kmsUrl, kmsRoot, osImage }) => {
     await release.dstack(`init project/compose.yaml --root-ca ${kmsRoot} --os-image ${osImage}`);
@@ -61,6 +63,7 @@ export async function readFleet(checkout: Checkout, observer: Observer): Promise
     for (const { name, tier } of checks) observer.value(`verdict with expect.json, ${name}`, tier);
     const { kmsRoots, osImages } = readJson('project/expect.json');
     const again = `project/compose.yaml --root-ca ${kmsRoots[0]} --os-image ${osImages[0]}`;
+    acceptTaggedImage('project');
     const { written, ...described } = await observer.command('init', again);
     observer.value('init again', { ...described, warnings: undefined, written: written.length });
     const seal = `project/.env --compose project/app-compose.json --kms-url ${kmsUrl} -o project/.sealed-env`;

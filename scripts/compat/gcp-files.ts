@@ -6,6 +6,7 @@ import { brotliDecompressSync } from 'node:zlib';
 import { type Checkout, curl, readJson } from './checkout.ts';
 import type { Observer } from './fleet.ts';
 import { getKey, withDev } from './services.ts';
+import { acceptTaggedImage } from './tagged-image.ts';
 
 const SYSTEM = { folder: 'on-gcp', options: '--platform gcp-tdx' };
 const EVIDENCE = 'gcp-evidence';
@@ -88,6 +89,7 @@ export async function readGcpFiles(checkout: Checkout, observer: Observer): Prom
 
   const expected = await checkout.call('parseExpectFile', readFileSync(`${APPLICATION}/expect.json`));
   observer.value('expect.json with platforms', expected);
+  acceptTaggedImage(APPLICATION);
   const { written } = await observer.command('init', `${APPLICATION}/compose.yaml`);
   observer.value('files that init writes again after --new-id', written.length);
 }

@@ -3,6 +3,7 @@ import { cpSync, mkdirSync, readFileSync, writeFileSync } from 'node:fs';
 import { type Checkout, readJson } from './checkout.ts';
 import type { Observer } from './fleet.ts';
 import { DEV, ROOTS, withDev } from './services.ts';
+import { acceptTaggedImage } from './tagged-image.ts';
 
 const PROJECT = 'configured';
 const SETTINGS = `${PROJECT}/dstack-app.toml`;
@@ -39,6 +40,7 @@ export async function readOperatorFiles(checkout: Checkout, observer: Observer):
   const RetentionClock = await checkout.load('RetentionClock');
   observer.value('retention.json', await new RetentionClock('expired-audit', () => 0).read(Infinity));
 
+  acceptTaggedImage(PROJECT);
   const { written } = await observer.command('init', `${PROJECT}/compose.yaml`);
   observer.value('files that init writes again from dstack-app.toml', written.length);
   // Only the lock says that the script came from a setting, and so goes with it.

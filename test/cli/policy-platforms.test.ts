@@ -4,7 +4,8 @@ import { allow, listPolicy, revoke } from '../../src/cli/policy/command.js';
 import type { PolicyOptions } from '../../src/cli/policy/options.js';
 import { leaked, move, stay } from '../../src/cli/policy/epochs.js';
 import { allowKms } from '../../src/cli/policy/kms-and-roots.js';
-import { IMAGE, newRoot, project } from '../support/cli/project.js';
+import { readSettings } from '../../src/cli/shared/project/settings.js';
+import { IMAGE, newRoot, osImage, project } from '../support/cli/project.js';
 
 const appId = 'ab'.repeat(20);
 const HASH = 'cd'.repeat(32);
@@ -16,10 +17,13 @@ async function site(settings: string, present?: object) {
   const apps = present && { [appId]: { composeHashes: [HASH], allowAnyDevice: true, ...present } };
   const p = await project({
     'compose.yaml': `services: {web: {image: "${IMAGE}"}}`,
-    'dstack-app.toml': `[production]\n${settings}`,
     'policy.json': JSON.stringify({ apps, rootEpochs: [{ caPubkey: '01', k256Pubkey: '02' }] }),
   });
-  await p.init({ rootCa: newRoot(), appId });
+  await p.init({ osImage, rootCa: newRoot(), appId });
+  // Earlier releases also wrote files that name no platform or no project.
+  p.write('dstack-app.toml', `[production]\n${settings}`);
+  const { gcp_projects: gcpProjects, platforms = gcpProjects && ['gcp-tdx'] } = readSettings(p.folder).production;
+  p.write('expect.json', JSON.stringify({ version: 1, ...p.expected(), platforms, gcpProjects }));
   const options = { policy: p.at('policy.json'), json: false, appId };
   return {
     ...p,

@@ -3,7 +3,7 @@ import { spawnSync } from 'node:child_process';
 import { mkdirSync, rmSync } from 'node:fs';
 import { expect, it, onTestFinished, vi } from 'vitest';
 import { allow, revoke } from '../../src/cli/policy/command.js';
-import { newRoot, project } from '../support/cli/project.js';
+import { DIGEST, newRoot, project } from '../support/cli/project.js';
 import { policyCommand } from '../support/policy-database.js';
 import { postgres } from '../support/postgres.js';
 
@@ -23,7 +23,7 @@ async function site() {
     policy,
     async describe(folder: string, service: string, image = service): Promise<string> {
       mkdirSync(p.at(folder), { recursive: true });
-      p.write(`${folder}/compose.yaml`, `services: {${service}: {image: '${image}'}}`);
+      p.write(`${folder}/compose.yaml`, `services: {${service}: {image: '${image}${DIGEST}'}}`);
       await p.init(options, `${folder}/compose.yaml`);
       return p.at(`${folder}/app-compose.json`);
     },

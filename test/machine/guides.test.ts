@@ -5,6 +5,7 @@ import { OS_IMAGES, type OsImageName } from '../support/machine/os-images.js';
 import { KMS_URL, Production, sitePins, type Terminal } from '../support/machine/production.js';
 import { VENDOR_OPTIONS } from '../support/machine/vendors.js';
 import { portsAnswer } from '../support/machine/vmm.js';
+import { pinImage } from '../support/machine/pin-image.js';
 
 // The guides beside the main job, and what happens off their path.
 
@@ -181,6 +182,7 @@ describe('production', () => {
       await operator.run(
         `docker build -q -f Containerfile --build-arg DSTACK=registry.example.com/dstack-kms:1 -t ${image} . && docker push -q ${image}`,
       );
+      await operator.run(pinImage(image));
       await init('dstack-0.6.1');
       await operator.run(`dstack env seal --legacy example.env --kms-url ${KMS_URL}`);
       await deploy('hello', 'dstack-0.6.1', `{encrypted_env: "${await hexOf('.encrypted-env')}"}`);
@@ -220,6 +222,7 @@ describe('production', () => {
         await operator.run('mkdir ~/values && cd ~/values');
         production.write('values/docker-compose.yaml', JSON.stringify({ services }));
         production.write('values/.env', `PLAIN="a \\"b\\" 'c' $d \`e\` #f ü"\nLINES='one\ntwo'\nSLASHES='a\\\\b'\n`);
+        await operator.run(pinImage(image));
         await init('dstack-0.6.1');
         await operator.run(`dstack env seal --kms-url ${KMS_URL} && dstack env seal --legacy --kms-url ${KMS_URL}`);
         const sealed = await operator.run('jq -Rs . .sealed-env');
@@ -250,6 +253,7 @@ describe('production', () => {
       await operator.run('mkdir ~/strict && cd ~/strict && echo TOKEN=secret >.env');
       const services = { app: { image: 'busybox', environment: { TOKEN: '${TOKEN:?}' } } };
       production.write('strict/docker-compose.yaml', JSON.stringify({ services }));
+      await operator.run(pinImage('busybox'));
       await init('dstack-0.6.1');
       await operator.run(`dstack env seal --kms-url ${KMS_URL}`);
       await expect(deploy('strict', 'dstack-0.6.1', `{sealed_env: "${await hexOf('.sealed-env')}"}`)).rejects.toThrow(

@@ -9,6 +9,7 @@ import { Production, type Terminal } from '../support/machine/production.js';
 import { VENDOR_OPTIONS } from '../support/machine/vendors.js';
 import type { Vmm } from '../support/machine/vmm.js';
 import { sampleOf } from '../support/sample.js';
+import { pinImage } from '../support/machine/pin-image.js';
 
 const [GUIDE, CONTAINERS] = ['docs/guides/host-maintenance.md', 'docs/guides/kms-in-containers.md'];
 const NAMES = ['kms', 'kms-2', 'kms-3'];
@@ -101,6 +102,7 @@ describe('host maintenance', () => {
     };
     await operator.run(`(mkdir ~/app && cd ~/app && DSTACK_VMM_URL=${production.vmm.url} &&
       echo 'services: { web: { image: busybox, init: true, command: sleep 3600 } }' >docker-compose.yaml &&
+      ${pinImage('busybox')} &&
       dstack init --root-ca ~/kms/kms-ca.pem --os-image ${hash} && dstack policy allow app-compose.json --policy ~/policy.json &&
       jq -Rs '{compose_file: .} + ${JSON.stringify(machine)}' app-compose.json | vmm CreateVm >vm-id.json)`);
     app = production.vmm.guest('app');

@@ -1,11 +1,13 @@
 import { afterAll, beforeAll, describe, expect, it } from 'vitest';
 import { IMAGE_URL } from '../support/machine/front.js';
+import { LOCAL_KEY_PROVIDER } from '../support/machine/guest/launch.js';
 import { CHECKOUT } from '../support/machine/laptop.js';
 import { OS_IMAGES } from '../support/machine/os-images.js';
 import { Production, type Terminal } from '../support/machine/production.js';
 import { VENDOR_FOLDER, VENDOR_SETTINGS } from '../support/machine/vendors.js';
 import { VMM_TOKEN } from '../support/machine/vmm.js';
 import { blocksOf } from '../support/page.js';
+import { pinImage } from '../support/machine/pin-image.js';
 
 const PAGE = 'docs/guides/verifier-service.md';
 const { hash } = OS_IMAGES['dstack-0.5.11'];
@@ -37,8 +39,13 @@ describe('the container of the Verifier', () => {
       'docker-compose.yaml',
       JSON.stringify({ services: { app: { image: 'busybox', command: ['true'] } } }),
     );
-    production.write('dstack-app.toml', 'key_provider = "local"\nno_instance_id = true\nstorage_fs = "ext4"\n');
-    await operator.run(`(cd; dstack init --os-image ${hash})`);
+    production.write(
+      'dstack-app.toml',
+      `key_provider = "local"\nkey_provider_id = "${LOCAL_KEY_PROVIDER}"\nno_instance_id = true\nstorage_fs = "ext4"\n`,
+    );
+    // That OS image reads the pin only as the VMM of its own release writes it.
+    production.vmm.release = '0.5';
+    await operator.run(`(cd; ${pinImage('busybox')} && dstack init --os-image ${hash})`);
     const machine = JSON.stringify({ name: 'app', image: 'dstack-0.5.11', vcpu: 2, memory: 2048 });
     await operator.run(`jq -Rs '{compose_file: .} + ${machine}' ~/app-compose.json |
       curl -fsS -H 'Authorization: Bearer ${VMM_TOKEN}' --data-binary @- '${production.vmm.url}/prpc/CreateVm?json'`);

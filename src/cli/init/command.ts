@@ -39,6 +39,7 @@ import {
   siteOf,
   visibleRoots,
 } from '../shared/project/site.js';
+import { checkProduction } from './production.js';
 import { type Target, targetOf } from './target.js';
 import { warningsOf } from '../shared/compose/warnings/all.js';
 import { initCommandFor, otherAgentAdvice } from '../shared/project/development-advice.js';
@@ -76,6 +77,9 @@ export async function init(given: string | undefined, options: InitOptions, io: 
     { expected: published, previous },
     { ...options, appId: chosenId },
   );
+  const ofSettings = target.isDevelopment
+    ? []
+    : checkProduction(compose, manifest.members, expected, settings.insecureUnmeasured);
   const runningId = ownDevelopmentId(succession);
   if (runningId !== undefined && runningId !== expected.appId)
     ofExpected.push(`dstack dev runs this file under another id: add --app-id ${runningId} to use that one`);
@@ -137,6 +141,7 @@ export async function init(given: string | undefined, options: InitOptions, io: 
   const warnings = [
     ...filesLeftOut(file, given === undefined),
     ...warningsOf(compose, manifest.members),
+    ...ofSettings,
     ...ofExpected,
     ...costs,
     ...notesOnOtherOutputs(expected.appId, succession, options),

@@ -7,10 +7,12 @@ allowed_envs gets the variables that the Compose file interpolates, or lists und
 without a value. Other settings come from dstack-app.toml beside it. An existing expect.json keeps
 its application id, and an existing app-compose.json what was added to it by hand. Without --root-ca,
 the KMS and OS image are those of \`dstack dev\` in $DSTACK_DEV_DIR, else those under [production].
-That table also names where the application may run: platforms = ["tdx"], or gcp_projects = ["…"].
+That table also names where the application may run: platforms (default: ["tdx"]), or gcp_projects.
+For production it refuses code that the compose hash does not fix, such as an image without a digest.
 Where the files may be another application's, or go to production, choose --app-id or --new-id.
 
-Exit status: 0 done, 1 a file would be overwritten or an id must be chosen, 2 unreadable or used wrongly.`;
+Exit status: 0 done, 1 unfit for production, a file would be overwritten or an id must be chosen,
+2 unreadable or used wrongly.`;
 
 export function initCommand(): Command {
   return new Command('init')

@@ -39,8 +39,8 @@ export function expectations(
     ...places,
     kmsRoots: target.kmsRoot === null ? undefined : listed(target.kmsRoot, roots),
     gpus: gpuCount(options.gpus ?? null) ?? target.gpus ?? earlier.gpus,
-    // A file from before that key is still up to date.
-    strict: before.expected.strict ?? (mayChange || undefined),
+    // Only verifiers before dstack-node 0.8 read it, and they are lax without it. A file that lacks it is still up to date.
+    strict: mayChange ? true : before.expected.strict,
     accept: earlier.accept,
     // No option of this command writes these.
     devices: earlier.devices,
@@ -49,10 +49,6 @@ export function expectations(
   };
 
   const warnings: string[] = [];
-  if (expected.strict === undefined)
-    warnings.push(`${EXPECT} is not strict, so it lets outdated firmware and old evidence pass: add --force`);
-  if (expected.strict === false && expected.accept?.length)
-    warnings.push(`${EXPECT} has accept but is not strict, so only a verifier with --strict can use it`);
   if (keepPrevious && earlier !== before.expected)
     warnings.push('--keep-previous keeps nothing that was made for dstack dev, whose keys protect nothing');
   if (earlier.mrAggregated !== undefined && earlier.composeHashes?.map(plainHex).includes(composeHash) !== true)
@@ -72,11 +68,10 @@ export function expectations(
     warnings.push(`${EXPECT} keeps its OS images for the new KMS root; name others with --os-image`);
   if (target.isSimulated === true)
     warnings.push(`${target.label} is the root of a dstack dev, whose keys protect nothing`);
-  if (expected.osImages === undefined)
-    warnings.push(`${EXPECT} names no OS image, and another OS can claim any application: add --os-image`);
-  else if (!target.isDevelopment && expected.osImages.some(isDevelopmentImage))
+  const isSimulatedImage = expected.osImages?.some(isDevelopmentImage) === true;
+  if (!target.isDevelopment && isSimulatedImage)
     warnings.push(`${EXPECT} accepts the simulated OS image of dstack dev, whose evidence anybody can make`);
-  else if (target.isDevelopment && !expected.osImages.some(isDevelopmentImage))
+  else if (target.isDevelopment && !isSimulatedImage)
     warnings.push('the KMS is that of dstack dev, which boots another OS image: add --root-ca for production');
   warnings.push(...platformWarnings(target, earlier, places));
   return { expected, warnings };

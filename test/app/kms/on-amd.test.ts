@@ -67,7 +67,7 @@ it('a KMS under the key provider sev-snp bootstraps, is joined, and releases a k
     'compose.yaml': `services: {kms: {image: '${IMAGE}'}}`,
     'dstack-app.toml': 'key_provider = "sev-snp"\nno_instance_id = true',
   });
-  await p.init();
+  await p.init({ osImage: [OS_IMAGE] });
   const shape = { cpus: '2', memory: '2G', configId: true, compose: p.at('app-compose.json') };
   const { json } = await measureImage(temporaryFolder(SMALL_IMAGE), { ...shape, platform: 'sev-snp' });
   const measurement = (json as { sev_snp: { mr_aggregated: string } }).sev_snp.mr_aggregated;

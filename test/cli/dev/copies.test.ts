@@ -3,7 +3,7 @@ import { cpSync, readFileSync, writeFileSync } from 'node:fs';
 import { join } from 'node:path';
 import { expect, it } from 'vitest';
 import { readExpectIn } from '../../../src/cli/shared/project/project.js';
-import { newRoot } from '../../support/cli/project.js';
+import { DIGEST, newRoot } from '../../support/cli/project.js';
 import { scratch } from '../../support/native/addon.js';
 import { root } from '../../support/packed-package.js';
 import { runShown } from '../../support/shown-command.js';
@@ -19,7 +19,10 @@ it('copies of the example share keys only by decision', { timeout: 240_000 }, as
   const type = (line: string, folder = '.'): Promise<string> =>
     runShown(line, join(home, folder), { HOME: home, DSTACK_DEV_DIR: '' });
   const idOf = (folder: string): string => readExpectIn(join(home, folder)).appId ?? '';
-  const compose = readFileSync(join(root, 'examples/hello/docker-compose.yaml'), 'utf8');
+  const compose = readFileSync(join(root, 'examples/hello/docker-compose.yaml'), 'utf8').replace(
+    'hello:1',
+    `$&${DIGEST}`,
+  );
   await type('mkdir hello');
   writeFileSync(join(home, 'hello/docker-compose.yaml'), compose);
   await type('dstack dev --compose docker-compose.yaml -- "$NODE" "$DSTACK" init', 'hello');

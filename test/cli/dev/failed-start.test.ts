@@ -19,7 +19,7 @@ import { createWorkspace } from '../../../src/cli/dev/workspace.js';
 import { messageChain } from '../../../src/lib/errors/base.js';
 import { certificatePem } from '../../../src/lib/x509/pem.js';
 import { listening } from '../../support/cli/doctor.js';
-import { IMAGE, newRoot, project } from '../../support/cli/project.js';
+import { IMAGE, newRoot, osImage, project } from '../../support/cli/project.js';
 import { refusedWith } from '../../support/refused-with.js';
 import { NOW, pki } from '../../support/signed-collateral.js';
 
@@ -97,7 +97,7 @@ it('a service that never answers is given up, with the last reason', async () =>
 
 it('an application must take its keys from this KMS', async () => {
   const { workspace, at, init, write } = await prepared();
-  await init({ rootCa: newRoot() });
+  await init({ osImage, rootCa: newRoot() });
   expect(() => deploy(workspace, at('app-compose.json'), 0)).toThrow('does not pin this KMS');
   write('dstack-app.toml', 'key_provider = "local"');
   expect(() => deploy(workspace, at('compose.yaml'), 0)).toThrow('names the key provider "local"');

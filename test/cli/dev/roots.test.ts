@@ -14,7 +14,7 @@ import { shellWord } from '../../../src/cli/shell-word.js';
 import { withLeakMark } from '../../../src/kms/epochs/leak-mark.js';
 import { sha256 } from '../../../src/lib/crypto/sha256.js';
 import { hex } from '../../../src/lib/encoding/hex.js';
-import { IMAGE, newRoot, project } from '../../support/cli/project.js';
+import { IMAGE, newRoot, osImage, project } from '../../support/cli/project.js';
 import { NOW } from '../../support/signed-collateral.js';
 
 const isP256 = (pem: string) => new X509Certificate(pem).publicKey.asymmetricKeyDetails?.namedCurve === 'prime256v1';
@@ -161,7 +161,7 @@ describe.each(Object.entries(FOLDERS))('with %s', (_, writeFolder) => {
 
   it('a foreign pin is refused, with the served root as advice, unless the policy names it', async () => {
     const [p, foreign] = [await prepared({ served: 1 }), newRoot()];
-    await p.init({ rootCa: foreign });
+    await p.init({ osImage, rootCa: foreign });
     expect(() => p.run('app-compose.json')).toThrow(`key_provider_id to ${SECOND}`);
     expect(p.run('compose.yaml').pin).toBe(FIRST);
     p.write('policy.json', JSON.stringify({ rootEpochs: [{ caPubkey: foreign }] }));
@@ -171,6 +171,6 @@ describe.each(Object.entries(FOLDERS))('with %s', (_, writeFolder) => {
   it('a damaged folder does not stop `init` for production', async () => {
     const p = await prepared({ served: 1 });
     for (const name of ['roots/0.json', 'kms-keys/served-epochs.json']) p.write(name, '{');
-    expect((await p.init({ rootCa: newRoot() })).written).toHaveLength(2);
+    expect((await p.init({ osImage, rootCa: newRoot() })).written).toHaveLength(2);
   });
 });

@@ -2,7 +2,7 @@ import { cpSync, mkdirSync } from 'node:fs';
 import { expect, it } from 'vitest';
 import { otherApplications, sharedIdWarnings } from '../../../src/cli/dev/shared-ids.js';
 import { readAppCompose } from '../../../src/cli/shared/project/project.js';
-import { newRoot, project } from '../../support/cli/project.js';
+import { DIGEST, newRoot, osImage, project } from '../../support/cli/project.js';
 
 const [ONE, TWO] = ['01'.repeat(20), '02'.repeat(20)];
 
@@ -19,12 +19,12 @@ it.each([
   ['a variant in its folder', 'pay/other.yaml', 'pay', ONE, []],
 ])('tells of %s', async (_name, other, image, appId, warnings) => {
   const p = await project();
-  const options = { rootCa: newRoot(), force: true, appId: ONE };
+  const options = { osImage, rootCa: newRoot(), force: true, appId: ONE };
   for (const folder of ['pay', 'copy']) mkdirSync(p.at(folder));
-  p.write(other, `services: {web: {image: ${image}}}`);
+  p.write(other, `services: {web: {image: ${image}${DIGEST}}}`);
   await p.init(options, other);
   cpSync(p.at(`${other}/../app-compose.json`), p.at('system/apps/web/app-compose.json'));
-  p.write('pay/compose.yaml', 'services: {web: {image: pay}}');
+  p.write('pay/compose.yaml', `services: {web: {image: pay${DIGEST}}}`);
   await p.init(options, 'pay/compose.yaml');
 
   const applications = Object.fromEntries(

@@ -3,7 +3,7 @@ import { developmentShell } from '../../support/cli/development-shell.js';
 import { keptFileWarnings } from '../../../src/cli/env/kept-files.js';
 import { parseAppCompose } from '../../../src/guest-agent/app-compose.js';
 import { sealFile } from '../../../src/cli/env/seal.js';
-import { IMAGE, newRoot, project, SOCKET } from '../../support/cli/project.js';
+import { IMAGE, newRoot, osImage, project, SOCKET } from '../../support/cli/project.js';
 import { refusedWith } from '../../support/refused-with.js';
 import { io } from '../../support/cli/collateral-fixture.js';
 
@@ -52,7 +52,7 @@ it('seals for the system that the file pins, and says what the host needs', { ti
   expect(dstack('run --sealed-env .encrypted-env printenv B').stdout).toHaveLength(131_070);
 
   // The image of the real system gives its files away where that system is unknown.
-  await p.init({ rootCa: newRoot(), force: true, keepPrevious: true });
+  await p.init({ osImage, rootCa: newRoot(), force: true, keepPrevious: true });
   expect(p.expected().kmsRoots).toHaveLength(1);
   expect(dstack('env seal')).toMatchObject({
     status: 1,
@@ -103,7 +103,7 @@ it.each<[string, { members?: object; env?: string; output?: string }]>([
   ['--kms-url is missing', {}],
 ])('seals nothing, and says: %s', async (reason, { members, env = 'A=1', output }) => {
   const p = await project({ 'compose.yaml': COMPOSE, '.env': env });
-  await p.init({ rootCa: newRoot() });
+  await p.init({ osImage, rootCa: newRoot() });
   p.write('app-compose.json', JSON.stringify({ ...p.members(), ...members }));
   const options = { compose: p.at('app-compose.json'), legacy: false, output: output ?? p.at('.sealed-env') };
   await expect(sealFile(p.at('.env'), options, io())).rejects.toEqual(refusedWith('USAGE', reason));

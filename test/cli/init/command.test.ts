@@ -23,14 +23,13 @@ services:
     environment: {PASSWORD: null, EMPTY: ''}
 `;
 const NAMES = ['FALLBACK', 'HOST', 'PASSWORD', 'TOKEN'];
-const NO_PLATFORM = expect.stringContaining('names no platform');
 const app = (settings?: string) =>
   project({ 'compose.yaml': COMPOSE, ...(settings ? { 'dstack-app.toml': settings } : {}) });
 
 it('gives the bytes of earlier releases, in any folder and with any line ends', async () => {
   for (const text of [COMPOSE, `\ufeff${COMPOSE.replaceAll('\n', '\r\n')}`]) {
     const p = await project({ 'compose.yaml': text });
-    expect((await p.init(production)).warnings).toEqual([NO_PLATFORM]);
+    expect((await p.init(production)).warnings).toEqual([]);
     expect(p.read('app-compose.json')).toBe(
       `{"allowed_envs":${JSON.stringify(NAMES)},"docker_compose_file":${JSON.stringify(COMPOSE)},"key_provider":"kms","key_provider_id":"${rootCa}","kms_enabled":true,"manifest_version":2,"name":"web","public_tcbinfo":true,"runner":"docker-compose"}`,
     );
@@ -46,15 +45,12 @@ it.each([
   await expect((await app()).init({ rootCa: given })).rejects.toThrow(`--root-ca ${reason}`);
 });
 
-it('leaves an expect file without strict as it is, until it is forced', async () => {
+it('leaves an expect file without strict as it is, and adds that key for older verifiers when it is forced', async () => {
   const made = await app();
   await made.init(production);
   const { strict: _, ...released } = JSON.parse(made.read('expect.json')) as Record<string, unknown>;
   const p = await project({ 'compose.yaml': COMPOSE, 'expect.json': `${JSON.stringify(released, null, 2)}\n` });
-  expect((await p.init({ ...production, force: false })).warnings).toEqual([
-    expect.stringContaining('is not strict'),
-    NO_PLATFORM,
-  ]);
+  expect((await p.init({ ...production, force: false })).warnings).toEqual([]);
   expect(p.expected()).not.toHaveProperty('strict');
   await p.init(production);
   expect(p.expected()).toHaveProperty('strict', true);
@@ -62,21 +58,18 @@ it('leaves an expect file without strict as it is, until it is forced', async ()
 
 it('names an override file that it leaves out', async () => {
   const p = await project({ 'compose.yaml': COMPOSE, 'compose.override.yml': '', 'other.yaml': COMPOSE });
-  expect((await p.init(production)).warnings).toEqual([
-    expect.stringContaining('compose.override.yml is left out'),
-    NO_PLATFORM,
-  ]);
-  expect((await p.init(production, 'other.yaml')).warnings).toEqual([NO_PLATFORM]);
+  expect((await p.init(production)).warnings).toEqual([expect.stringContaining('compose.override.yml is left out')]);
+  expect((await p.init(production, 'other.yaml')).warnings).toEqual([]);
 });
 
 it('names the .env file that Compose would read, and warns if it steers Compose', async () => {
   const p = await project({ 'compose.yaml': COMPOSE, '.env': 'TOKEN=a' });
   expect(await p.init(production)).toMatchObject({
-    warnings: [NO_PLATFORM],
+    warnings: [],
     text: expect.arrayContaining([expect.stringMatching(/left out +\.env/)]),
   });
   p.write('.env', 'export COMPOSE_FILE=a.yaml:b.yaml');
-  expect((await p.init(production)).warnings).toEqual([expect.stringContaining('its COMPOSE_FILE'), NO_PLATFORM]);
+  expect((await p.init(production)).warnings).toEqual([expect.stringContaining('its COMPOSE_FILE')]);
 });
 
 it('does not give an upgraded application a new id in silence', async () => {
@@ -94,14 +87,11 @@ it('does not give an upgraded application a new id in silence', async () => {
   const warn = vi.fn();
   const idOfFile = () => appIdOf(p.at('app-compose.json'), readAppCompose(p.at('app-compose.json')), warn);
   expect(idOfFile).toThrow('restore it, or give --app-id');
-  expect((await p.init({ ...production, force: false, appId })).warnings).toEqual([NO_PLATFORM]);
+  expect((await p.init({ ...production, force: false, appId })).warnings).toEqual([]);
   expect([idOfFile(), warn.mock.calls]).toEqual([appId, []]);
   for (const name of ['expect.json', 'dstack-app.lock']) rmSync(p.at(name));
   expect([idOfFile() === appId, warn.mock.calls]).toEqual([false, [[expect.stringContaining('a first version')]]]);
-  expect((await p.init(production)).warnings).toEqual([
-    NO_PLATFORM,
-    expect.stringContaining('a new id gets other keys'),
-  ]);
+  expect((await p.init(production)).warnings).toEqual([expect.stringContaining('a new id gets other keys')]);
 });
 
 it('knows development files in a shell that does not see their system', async () => {
@@ -151,6 +141,8 @@ describe('settings', () => {
     ['allowed_envs = ["a.b"]', 'allowed_envs.0'],
     ['pre_launch_script = "missing.sh"', 'missing.sh'],
     ['pre_launch_script = "echo\\n"', 'not its text'],
+    ['[production]\ninsecure_unmeasured = []', 'move it above [production]'],
+    ['insecure_unmeasured = true', 'insecure_unmeasured'],
     ['key_provider_id = "ab"', 'is for key_provider = "local"'],
     ['key_provider = "local"', '--root-ca pins a KMS'],
   ])('refuses %j', async (settings, reason) => {
@@ -160,7 +152,9 @@ describe('settings', () => {
   });
 
   it('describe a KMS, and save the only file that opens its disk', async () => {
-    const p = await app(`key_provider = "local"\nno_instance_id = true\n[production]\nos_images = ["${OS_IMAGE}"]`);
+    const p = await app(
+      `key_provider = "local"\nkey_provider_id = "${'ab'.repeat(32)}"\nno_instance_id = true\n[production]\nos_images = ["${OS_IMAGE}"]`,
+    );
     p.enterDevelopment(DEV_IMAGE);
     await p.init();
     const first = p.read('app-compose.json');
@@ -174,11 +168,12 @@ describe('settings', () => {
       appId: sha256(first).slice(0, 40),
       composeHashes: [sha256(first)],
       osImages: [OS_IMAGE],
+      platforms: ['tdx'],
       strict: true,
     });
     p.write('compose.yaml', `${COMPOSE}# 2`);
     await expect(p.init()).rejects.toThrow('cannot open its disk');
-    expect((await p.init({ force: true })).warnings[1]).toContain('cannot open its disk');
+    expect((await p.init({ force: true })).warnings[0]).toContain('cannot open its disk');
     expect(p.read(`app-compose.${sha256(first).slice(0, 8)}.json`)).toBe(first);
   });
 });
@@ -258,11 +253,14 @@ describe('development and production', () => {
     await p.init();
     const { appId } = p.expected();
     if (!isKnown) vi.stubEnv('DSTACK_DEV_DIR', '');
-    const { warnings } = await p.init({ rootCa, force: true, keepPrevious: true });
+    await expect(p.init({ rootCa, force: true })).rejects.toThrow('would name no OS image');
+    const { warnings } = await p.init({ ...production, keepPrevious: true });
     expect(p.expected()).toEqual({
       appId,
       composeHashes: [sha256(p.read('app-compose.json'))],
       kmsRoots: [rootCa],
+      osImages: [OS_IMAGE],
+      platforms: ['tdx'],
       strict: true,
     });
     expect(warnings.slice(0, 2)).toEqual(

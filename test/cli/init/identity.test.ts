@@ -11,7 +11,7 @@ import { allow } from '../../../src/cli/policy/command.js';
 import { sha256 } from '../../../src/lib/crypto/sha256.js';
 import { hex } from '../../../src/lib/encoding/hex.js';
 import { io } from '../../support/cli/collateral-fixture.js';
-import { newRoot, project } from '../../support/cli/project.js';
+import { DIGEST, newRoot, project } from '../../support/cli/project.js';
 
 const DEV_IMAGE = hex(sha256('development image'));
 const production = { rootCa: newRoot(), osImage: ['cd'.repeat(32)] };
@@ -20,7 +20,7 @@ const BOTH_COMMANDS = /`dstack init .* --force --new-id`\n.*`dstack init .* --fo
 
 const composeOf = (services: Record<string, string>): string =>
   `services:\n${Object.entries(services)
-    .map(([name, image]) => `  ${name}: {image: '${image}'}\n`)
+    .map(([name, image]) => `  ${name}: {image: '${image}${/[@$]/.test(image) ? '' : DIGEST}'}\n`)
     .join('')}`;
 const HELLO = composeOf({ hello: 'example.com/hello:1' });
 const PAY = composeOf({ pay: 'example.com/pay:1' });

@@ -6,10 +6,11 @@ import { appIdOf } from '../../../src/cli/shared/project/id-of-file.js';
 import { readAppCompose } from '../../../src/cli/shared/project/project.js';
 import { dstack } from '../../support/bin/run-dstack.js';
 import { io } from '../../support/cli/collateral-fixture.js';
-import { newRoot, project } from '../../support/cli/project.js';
+import { DIGEST, newRoot, project } from '../../support/cli/project.js';
 
 const forced = { rootCa: newRoot(), osImage: ['cd'.repeat(32)], force: true };
-const composeOf = (name: string, tag = 1): string => `services:\n  ${name}: {image: 'example.com/${name}:${tag}'}\n`;
+const composeOf = (name: string, tag = 1): string =>
+  `services:\n  ${name}: {image: 'example.com/${name}:${tag}${DIGEST}'}\n`;
 const DEPLOYED = '11'.repeat(20);
 
 /** A project whose folders all have one id. */

@@ -14,19 +14,28 @@ async function application() {
   return { ...p, initWith };
 }
 
-it('writes platforms only when asked, and they change neither the compose hash nor the id', async () => {
+it('names tdx by default, and leaves a file that names no platform until it is forced', async () => {
   const p = await application();
-  expect(await p.initWith('')).toEqual(saying('names no platform'));
-  const expected = p.expected();
+  expect(await p.initWith('', false)).toEqual([]);
   const measured = p.read('app-compose.json');
-  expect(Object.keys(expected)).toEqual(['appId', 'composeHashes', 'osImages', 'kmsRoots', 'strict']);
+  const { platforms, ...released } = JSON.parse(p.read('expect.json'));
+  expect(platforms).toEqual(['tdx']);
+  p.write('expect.json', `${JSON.stringify(released, null, 2)}\n`);
+  expect([await p.initWith('', false), p.expected().platforms]).toEqual([[], undefined]);
   await expect(p.initWith('platforms = ["tdx"]', false)).rejects.toThrow('+ platforms tdx');
-  expect(await p.initWith('platforms = ["tdx"]')).toEqual(
-    saying('no longer accepts machines on gcp-tdx', 'dstack-node 0.5'),
-  );
-  expect(p.expected()).toEqual({ ...expected, platforms: ['tdx'] });
-  expect(p.read('app-compose.json')).toBe(measured);
-  expect(await p.initWith('platforms = ["tdx"]', false)).toEqual([]);
+  expect(await p.initWith('')).toEqual(saying('no longer accepts machines on'));
+  expect([p.expected().platforms, p.expected().appId, p.read('app-compose.json')]).toEqual([
+    ['tdx'],
+    released.appId,
+    measured,
+  ]);
+});
+
+it('names sev-snp by default for the key provider of that name', async () => {
+  const p = await application();
+  p.write('dstack-app.toml', 'key_provider = "sev-snp"');
+  await p.init({ osImage: PRODUCTION.osImage });
+  expect(p.expected().platforms).toEqual(['sev-snp']);
 });
 
 it('opens nothing when a setting is left out, and names what a changed one opens', async () => {
@@ -36,9 +45,7 @@ it('opens nothing when a setting is left out, and names what a changed one opens
     expect(p.expected()).toMatchObject({ platforms: ['gcp-tdx'], gcpProjects: ['12', '34'] });
   }
   expect(await p.initWith('platforms = ["tdx"]')).toEqual(saying('no longer', 'now also accepts machines on tdx'));
-  expect(await p.initWith('platforms = ["tdx", "gcp-tdx"]')).toEqual(
-    saying('names no Google Cloud project', 'now also'),
-  );
+  await expect(p.initWith('platforms = ["tdx", "gcp-tdx"]')).rejects.toThrow('add gcp_projects');
 });
 
 it.each([
@@ -67,14 +74,13 @@ it('follows the platform of a development system, and takes none into production
     expect(p.expected().platforms).toEqual([platform]);
   }
   await p.init(PRODUCTION);
-  expect(p.expected()).not.toHaveProperty('platforms');
+  expect(p.expected().platforms).toEqual(['tdx']);
 });
 
 it('has `dstack chain` say what it leaves out of the contract of this application', async () => {
   const p = await application();
   await p.initWith('');
   const { appId, composeHashes } = p.expected();
-  expect([...unwrittenPlatformRules(p.folder, { appId: `0x${appId}` })]).toEqual([]);
   await p.initWith('gcp_projects = [12]');
   for (const options of [{ appId: `0x${appId}` }, { composeHash: [`0x${composeHashes?.[0]}`] }] as const)
     expect([...unwrittenPlatformRules(p.folder, options)]).toEqual(saying('names gcp-tdx', 'core.gcp_projects'));

@@ -8,7 +8,7 @@ const RULE = 'PORT: int(1..=1024)';
 const beside = (members: object) => project({ 'compose.yaml': COMPOSE, 'app-compose.json': JSON.stringify(members) });
 
 it.each(['local', 'tpm', 'sev-snp'])('keeps the provider %s, or saves the file that opens its disk', async (name) => {
-  const p = await beside({ key_provider: name });
+  const p = await beside({ key_provider: name, ...(name === 'local' && { key_provider_id: 'ab'.repeat(32) }) });
   await p.init(FORCE);
   expect(p.members()).toMatchObject({ key_provider: name, local_key_provider_enabled: name === 'local' });
   const before = p.read('app-compose.json');
@@ -35,10 +35,7 @@ it('adds no bare name beside a rule, and warns of one that is there', async () =
     await p.init(WITH_KMS);
     const { written, warnings } = await p.init(WITH_KMS);
     expect([p.members()['allowed_envs'], written]).toEqual([entries, []]);
-    expect(warnings).toEqual([
-      ...entries.slice(1).map(() => expect.stringContaining('PORT with and without a rule')),
-      expect.stringContaining('names no platform'),
-    ]);
+    expect(warnings).toEqual(entries.slice(1).map(() => expect.stringContaining('PORT with and without a rule')));
   }
 });
 

@@ -49,8 +49,14 @@ it('knows every case', () => {
 });
 
 it.each(Object.entries(WARNINGS))('warnings of %s', async (name, patterns) => {
-  const p = await project({ 'compose.yaml': composeText(name), 'dstack-app.toml': 'production.platforms = ["tdx"]' });
-  expect((await p.init(OPTIONS)).warnings).toEqual(patterns.map((pattern) => expect.stringMatching(pattern)));
+  const p = await project({ 'compose.yaml': composeText(name) });
+  const outcome = await p.init({ ...OPTIONS, output: p.at('production') }).then(
+    () => 'written',
+    ({ code }) => code,
+  );
+  expect(outcome).toBe(/^variable-|unpinned/.test(name) ? 'REFUSED' : 'written');
+  p.enterDevelopment('ee'.repeat(32));
+  expect((await p.init()).warnings).toEqual(patterns.map((pattern) => expect.stringMatching(pattern)));
 });
 
 it.each(Object.entries(REFUSALS))('refuses %s', async (name, reason) => {
@@ -58,9 +64,9 @@ it.each(Object.entries(REFUSALS))('refuses %s', async (name, reason) => {
   await expect(p.init(OPTIONS)).rejects.toMatchObject({ code: 'USAGE', message: expect.stringContaining(reason) });
 });
 
-it('warns of the variables in a health check and in a configuration file', async () => {
+it('refuses the variables in a health check and in a configuration file', async () => {
   const p = await project({ 'compose.yaml': captureText('assumptions/silent-variables.compose.yaml') });
-  expect((await p.init(OPTIONS)).warnings.join('\n')).toMatch(/seal PORT.*\n.*seal KEY/);
+  await expect(p.init(OPTIONS)).rejects.toThrow(/seal PORT.*\n.*seal KEY/);
 });
 
 it('seals, runs and upgrades', { timeout: 120_000 }, async () => {

@@ -1,7 +1,7 @@
 import { expect, it } from 'vitest';
 import { parseAppCompose } from '../../../src/guest-agent/app-compose.js';
 import { developmentShell } from '../../support/cli/development-shell.js';
-import { IMAGE, project } from '../../support/cli/project.js';
+import { IMAGE, osImage, project } from '../../support/cli/project.js';
 import { ACCEPTED, verifyOn } from '../../support/cli/verify-files.js';
 import { capture, captureText } from '../../support/conformance.js';
 
@@ -16,7 +16,7 @@ it('reads and keeps the key provider sev-snp', async () => {
   const text = captureText('reports-0.3/snp/app-compose.json');
   expect(parseAppCompose(Buffer.from(text)).keyProvider).toBe('sev-snp');
   const p = await project({ 'compose.yaml': COMPOSE, 'app-compose.json': text });
-  await p.init({ force: true });
+  await p.init({ osImage, force: true });
   expect(p.members()).toMatchObject({ key_provider: 'sev-snp', no_instance_id: true });
 });
 

@@ -12,7 +12,10 @@ import { scratch } from '../native/addon.js';
 export const newRoot = (): string =>
   generateKeyPairSync('ec', { namedCurve: 'P-256' }).publicKey.export({ type: 'spki', format: 'der' }).toString('hex');
 
-export const IMAGE = `web@sha256:${'ab'.repeat(32)}`;
+export const DIGEST = `@sha256:${'ab'.repeat(32)}`;
+export const IMAGE = `web${DIGEST}`;
+/** Files for production must name an OS image. */
+export const osImage = ['cd'.repeat(32)];
 export const SOCKET = '/var/run/dstack.sock:/var/run/dstack.sock';
 
 /** The shell is not one of `dstack dev`, and the user has no development system, until `enterDevelopment`. */

@@ -14,6 +14,7 @@ import { OS_IMAGES } from './os-images.js';
 import { openTerminal, type Terminal } from './terminal.js';
 import { GCP_PCR0, VENDOR_FOLDER, VENDOR_OPTIONS, VENDOR_SETTINGS, vendorFiles } from './vendors.js';
 import { Vmm, VMM_TOKEN } from './vmm.js';
+import { pinImage } from './pin-image.js';
 
 export const KMS_URL = 'https://kms.example.com:12001';
 export const GATEWAY_APP_ID = '9a'.repeat(20);
@@ -96,6 +97,7 @@ export class Production {
     };
     await this.laptop.run(`mkdir gateway && cd gateway
       echo '${JSON.stringify({ services })}' >docker-compose.yaml
+      ${pinImage('busybox')}
       echo TOKEN=secret >.env
       dstack init --app-id ${GATEWAY_APP_ID} --root-ca ~/kms-ca.pem --os-image ${hash}
       dstack policy allow app-compose.json --policy ~/policy.json

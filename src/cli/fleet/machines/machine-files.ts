@@ -53,7 +53,7 @@ export function machineFiles(
   const { text } = makeManifest(
     readDockerCompose(Buffer.from(compose)),
     // The audit log reserves room on the disk, which ZFS does not honour.
-    { members: { no_instance_id: true, storage_fs: 'ext4', ...providerPin }, production: {} },
+    { members: { no_instance_id: true, storage_fs: 'ext4', ...providerPin } },
     null,
     { keyProvider: shape.key_provider === 'sev-snp' ? 'sev-snp' : 'local', kmsRoot: null },
     salt,

@@ -86,7 +86,7 @@ export interface KeySource {
 /** @param salt replaces that of the previous file */
 export function makeManifest(
   compose: ComposeSource,
-  { members: settings }: Settings,
+  { members: settings }: Pick<Settings, 'members'>,
   previous: Previous | null,
   keys: KeySource,
   salt?: string,

@@ -59,6 +59,7 @@ const misplaced = z.never('belongs under [production]').optional();
 
 const schema = z.strictObject({
   ...members.shape,
+  insecure_unmeasured: z.array(z.string()).default([]),
   production: production.default({}),
   platforms: misplaced,
   gcp_projects: misplaced,
@@ -69,6 +70,8 @@ export interface Settings {
   /** For `app-compose.json`, under their names there. `pre_launch_script` is the script's text. */
   readonly members: z.infer<typeof members>;
   readonly production: z.infer<typeof production>;
+  /** `dstack init` accepts unmeasured code at these places for production too. */
+  readonly insecureUnmeasured: readonly string[];
   /** Path of the pre-launch script. */
   readonly scriptFile?: string | undefined;
 }
@@ -79,12 +82,18 @@ export const isKeyInHex = (text: string): boolean => /^(0x)?[0-9a-f]{64,}$/i.tes
 /** Empty if the folder has no such file. Paths in it start at that folder. @throws ConfigError */
 export function readSettings(folder: string): Settings {
   const path = join(folder, SETTINGS);
-  if (!existsSync(path)) return { members: {}, production: {} };
+  if (!existsSync(path)) return { members: {}, production: {}, insecureUnmeasured: [] };
   const hint = (message: string): string =>
-    Object.keys(members.shape).some((key) => /production: Unrecognized keys?: [^;]*/.exec(message)?.[0].includes(key))
+    [...Object.keys(members.shape), 'insecure_unmeasured'].some((key) =>
+      /production: Unrecognized keys?: [^;]*/.exec(message)?.[0].includes(key),
+    )
       ? `${message} (in TOML a key belongs to the last [table] above it: move it above [production])`
       : message;
-  const { production: site, ...set } = parseConfig(schema, loadConfigFile(path), path, hint);
+  const {
+    production: site,
+    insecure_unmeasured: insecureUnmeasured,
+    ...set
+  } = parseConfig(schema, loadConfigFile(path), path, hint);
   if (set.key_provider_id !== undefined && set.key_provider !== 'local')
     throw new ConfigError(
       'CONFIG_INVALID',
@@ -95,7 +104,7 @@ export function readSettings(folder: string): Settings {
   const scriptFile = set.pre_launch_script && resolve(folder, set.pre_launch_script);
   if (scriptFile !== undefined) set.pre_launch_script = readScript(scriptFile);
   if (site.root_ca !== undefined && !isKeyInHex(site.root_ca)) site.root_ca = resolve(folder, site.root_ca);
-  return { members: set, production: site, scriptFile };
+  return { members: set, production: site, insecureUnmeasured, scriptFile };
 }
 
 /** With LF line ends: every checkout must give the same hash, and bash takes a CR for part of a word. */

@@ -1,7 +1,7 @@
 import { allowedNames } from '../../../../lib/crypto/sealed-env/allowed-envs.js';
 import { listOf, type Table, textsOf } from '../../../../lib/compose/tree.js';
 
-import type { Application } from './application.js';
+import type { Application, Finding, UnmeasuredCode } from './application.js';
 import { clearSecretWarnings } from './clear-secrets.js';
 import { configWarnings } from './configs.js';
 import { imageWarnings } from './images.js';
@@ -10,7 +10,7 @@ import { pathWarnings } from './paths.js';
 import { sealableWarnings } from './sealable.js';
 import { unusedRuleWarnings } from './unused-rules.js';
 
-const KINDS = [
+const KINDS: readonly ((application: Application) => Iterable<Finding>)[] = [
   imageWarnings,
   sealableWarnings,
   unusedRuleWarnings,
@@ -21,14 +21,26 @@ const KINDS = [
 ];
 const MAX_OF_A_KIND = 25;
 
+type Compose = Pick<Application, 'document' | 'services'>;
+
 /**
  * What the compose hash does not fix, and what will not work on a machine (docs/reference/application-settings.md).
  * @param members of `app-compose.json`
  */
-export function warningsOf(
-  { document, services }: Pick<Application, 'document' | 'services'>,
-  members: Table,
-): string[] {
+export function warningsOf(compose: Compose, members: Table): string[] {
+  return findingsOf(compose, members).flatMap((ofKind) => {
+    const all = ofKind.filter((finding) => typeof finding === 'string');
+    const more = all.length - MAX_OF_A_KIND;
+    return more > 0 ? [...all.slice(0, MAX_OF_A_KIND), `and ${more} more of that kind`] : all;
+  });
+}
+
+/** Lists the places at which those warnings are certain, and are about code. A place may have several causes. */
+export function unmeasuredCodeOf(compose: Compose, members: Table): UnmeasuredCode[] {
+  return findingsOf(compose, members).flatMap((ofKind) => ofKind.filter((finding) => typeof finding !== 'string'));
+}
+
+function findingsOf({ document, services }: Compose, members: Table): Finding[][] {
   const entries = textsOf(members['allowed_envs']);
   const application: Application = {
     document,
@@ -39,9 +51,5 @@ export function warningsOf(
     keyProvider: String(members['key_provider']),
     isPublic: members['public_tcbinfo'] !== false,
   };
-  return KINDS.flatMap((kind) => {
-    const all = [...kind(application)];
-    const more = all.length - MAX_OF_A_KIND;
-    return more > 0 ? [...all.slice(0, MAX_OF_A_KIND), `and ${more} more of that kind`] : all;
-  });
+  return KINDS.map((kind) => [...kind(application)]);
 }

@@ -15,6 +15,16 @@ export interface Application {
   readonly isPublic: boolean;
 }
 
+/** At this place, the host or another party can certainly choose code that the compose hash does not fix. */
+export interface UnmeasuredCode {
+  /** `insecure_unmeasured` takes this name, such as `services.web.image`. */
+  readonly place: string;
+  readonly cause: string;
+}
+
+/** A text is a warning. Where it is about unmeasured code, each such place follows or precedes it. */
+export type Finding = string | UnmeasuredCode;
+
 /** "a, b and 7 more". */
 export function listed(items: Iterable<string>, limit = 8): string {
   const all = [...new Set(items)];

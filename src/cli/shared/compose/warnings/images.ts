@@ -1,40 +1,69 @@
 import { buildOf } from '../extends.js';
 import { mountsOf } from '../short-forms.js';
 import { withDefaults } from '../../../../lib/compose/template.js';
-import { assignmentsOf, listOf, shortened, shortOr, type Table, tableOf } from '../../../../lib/compose/tree.js';
-import { type Application, Groups, listed } from './application.js';
+import {
+  assignmentsOf,
+  dotted,
+  listOf,
+  shortened,
+  shortOr,
+  type Table,
+  tableOf,
+  textsOf,
+} from '../../../../lib/compose/tree.js';
+import { type Application, type Finding, Groups, listed } from './application.js';
 import { dockerfileInputs } from './dockerfile.js';
 
-const isPinned = (image: string): boolean => /@(sha256:[0-9a-f]{64}|sha512:[0-9a-f]{128})$/.test(image);
+export const isPinned = (image: string): boolean => /@(sha256:[0-9a-f]{64}|sha512:[0-9a-f]{128})$/.test(image);
+/** Under any other `pull_policy`, a registry's image can replace the one that was built. */
+const NEVER_REPLACES = /^(build|never|missing|if_not_present)$/;
 const isRemote = (context: string): boolean => /^(\w+:\/\/|git@|github\.com\/)/.test(context);
 
 /** Code that the compose hash does not fix. */
-export function* imageWarnings({ services }: Application): Iterable<string> {
-  // With `build`, `image` only names the result, which other services may then use.
-  const built = new Set([...services.values()].flatMap((service) => ('build' in service ? [service['image']] : [])));
+export function* imageWarnings({ services }: Application): Iterable<Finding> {
+  // With `build`, `image` only names the result. Other services may use that, unless a profile keeps it from being built.
+  const builders = [...services.values()].filter((service) => 'build' in service && !('profiles' in service));
+  const built = new Set(builders.map((service) => service['image']));
   const found = new Groups();
   for (const [name, service] of services) {
-    const { images, notes } = buildInputs(service);
-
-    const used = [
-      ...[service, ...listOf(service['pre_start'])].flatMap((container) => shortOr(tableOf(container), 'image') ?? []),
-      ...mountsOf(service).flatMap(({ type, source }) => (type === 'image' ? [source] : [])),
-    ];
-
-    const loose = [...used.filter((one) => !built.has(one)), ...images].filter((one) => !isPinned(one));
-    if (loose.length > 0)
-      notes.push(
-        `${new Set(loose).size > 1 ? 'each of the images' : 'image'} ${listed(loose)} has no digest, so its code can change under the same compose hash; add @sha256:…`,
-      );
-    if ('provider' in service) notes.push('provider runs a program of the machine that is not measured here');
-    if ('models' in service) notes.push('models are pulled by name, and are not measured');
-    for (const note of notes) found.add(note, name);
+    const { images, notes, doubts } = buildInputs(service);
+    const isBuilt = (image: string): boolean =>
+      NEVER_REPLACES.test(String(service['pull_policy'] ?? 'missing')) &&
+      (built.has(image) || ('build' in service && image === service['image']));
+    const used = {
+      image: textsOf(service['image']),
+      pre_start: listOf(service['pre_start']).flatMap((hook) => shortOr(tableOf(hook), 'image') ?? []),
+      volumes: mountsOf(service).flatMap(({ type, source }) => (type === 'image' ? [source] : [])),
+    };
+    const causes = Object.entries({
+      ...Object.fromEntries(
+        Object.entries(used).map(([key, all]) => [key, withoutDigest(all.filter((one) => !isBuilt(one)))]),
+      ),
+      build: [...notes, ...withoutDigest(images)],
+      provider: 'provider' in service ? ['provider runs a program of the machine that is not measured here'] : [],
+      models: 'models' in service ? ['models are pulled by name, and are not measured'] : [],
+    });
+    for (const [key, ofKey] of causes)
+      for (const cause of ofKey) {
+        found.add(cause, name);
+        yield { place: dotted(['services', name, key]), cause };
+      }
+    for (const doubt of doubts) found.add(doubt, name);
   }
   for (const [note, names] of found) yield `service ${listed(names)}: ${note}`;
 }
 
-function buildInputs(service: Table): { images: string[]; notes: string[] } {
-  if (!('build' in service)) return { images: [], notes: [] };
+function withoutDigest(images: readonly string[]): string[] {
+  const loose = new Set(images.filter((one) => !isPinned(one)));
+  if (loose.size === 0) return [];
+  return [
+    `${loose.size > 1 ? 'each of the images' : 'image'} ${listed(loose)} has no digest, so its code can change under the same compose hash; add @sha256:…`,
+  ];
+}
+
+/** `notes` name inputs that are certainly not measured, and `doubts` the other faults. */
+function buildInputs(service: Table): { images: string[]; notes: string[]; doubts: string[] } {
+  if (!('build' in service)) return { images: [], notes: [], doubts: [] };
   const build = buildOf(service['build']);
   const [context, inline] = [shortOr(build, 'context') ?? '.', shortOr(build, 'dockerfile_inline')];
   const contexts = assignmentsOf(build['additional_contexts']);
@@ -47,14 +76,14 @@ function buildInputs(service: Table): { images: string[]; notes: string[] } {
           values,
           contexts.map(([name]) => name),
         );
-  const [images, notes] = [[...(inputs?.images ?? [])], new Array<string>()];
+  const [images, notes, doubts] = [[...(inputs?.images ?? [])], new Array<string>(), new Array<string>()];
   const noteContext = (place: string, files: string): void => {
     if (!isRemote(place))
       notes.push(`build refers to files that are not measured, and are not on the machine: ${files}`);
     else if (!/#[0-9a-f]{40}\b/.test(place))
       notes.push('build takes files from a URL that names no commit, so they are not measured');
     else if (inputs === null)
-      notes.push('build takes its Dockerfile from a commit; see that the images in it have digests');
+      doubts.push('build takes its Dockerfile from a commit; see that the images in it have digests');
   };
   if (inputs === null) noteContext(context, shortened(context));
   else if (inputs.files.length > 0) noteContext(context, listed(inputs.files));
@@ -66,6 +95,6 @@ function buildInputs(service: Table): { images: string[]; notes: string[] } {
   }
   if (listOf(build['cache_from']).length > 0)
     notes.push('build.cache_from lets layers that are not measured stand in for the build');
-  if ('ssh' in build) notes.push('build.ssh needs keys that are not on the machine');
-  return { images, notes };
+  if ('ssh' in build) doubts.push('build.ssh needs keys that are not on the machine');
+  return { images, notes, doubts };
 }

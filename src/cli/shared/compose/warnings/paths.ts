@@ -2,11 +2,18 @@ import { posix } from 'node:path';
 import { mountsOf } from '../short-forms.js';
 import { withDefaults } from '../../../../lib/compose/template.js';
 import { dotted, listOf, shortened, shortOr, type Table, tableOf, textsOf } from '../../../../lib/compose/tree.js';
-import { type Application, Groups, listed } from './application.js';
+import { type Application, type Finding, Groups, listed, type UnmeasuredCode } from './application.js';
+import { LOADS_CODE } from './special-variables.js';
 
 // A guest runs Compose in /dstack, with none of the user's files.
 
 const AGENT_SOCKET = /^\/run\/(dstack|tappd)\.sock$/;
+
+const ENGINE = /^\/run\/(docker\.sock|containerd(\/.*)?)$|^\/run$/;
+const SEALED_VALUES = /^\/dstack\/\.host-shared\/\.decrypted-env(\.json)?$/;
+const OF_THE_HOST =
+  /^\/dstack\/(user_config|\.host-shared\/\.(user-config|sys-config\.json|instance_info|encrypted-env))$/;
+const REMOTE = /^(\w+:\/\/|git@)/;
 
 /** What a guest has, and whose content is measured, is the application's own, or is the kernel's. */
 const HARMLESS = [
@@ -19,23 +26,14 @@ const HARMLESS = [
 /** Each completes "<paths> …". The first that fits is taken. */
 const KNOWN: readonly (readonly [RegExp, string])[] = [
   [/^\/run\/dstack(\/|$)/, "has no socket unless the agent's internal.address is changed; mount /var/run/dstack.sock"],
-  [
-    /^\/run\/(docker\.sock|containerd(\/.*)?)$|^\/run$/,
-    'lets the container start code that is not measured, as root of the machine',
-  ],
+  [ENGINE, 'lets the container start code that is not measured, as root of the machine'],
   [/^\/dstack\/\.host-shared\/\.appkeys\.json$/, "holds all of the application's keys, and the key of its disk"],
-  [
-    /^\/dstack\/\.host-shared\/\.decrypted-env(\.json)?$/,
-    'holds the sealed values of all services, and anybody can seal',
-  ],
+  [SEALED_VALUES, 'holds the sealed values of all services, and anybody can seal'],
   [
     /^\/dstack\/\.host-shared\/\.sealed-env$/,
     'comes from the host, only from upstream dstack 0.6.4 on, and is not measured; the variables reach environment without it',
   ],
-  [
-    /^\/dstack\/(user_config|\.host-shared\/\.(user-config|sys-config\.json|instance_info|encrypted-env))$/,
-    'comes from the host, and is not measured',
-  ],
+  [OF_THE_HOST, 'comes from the host, and is not measured'],
   [/^\/$/, "is the whole machine, with the application's keys, Docker's socket and files that the host chooses"],
   [
     /^\/dstack(\/\.host-shared)?$/,
@@ -47,20 +45,24 @@ const MISSING = 'is not measured, and is not on the machine';
 const OF_THE_SYSTEM =
   "is the machine's path, not your computer's: the compose hash does not cover it, and it may be missing";
 
-export function* pathWarnings({ document, services, script }: Application): Iterable<string> {
+export function* pathWarnings({ document, services, script, allowed }: Application): Iterable<Finding> {
   const [found, verdicts] = [new Map<string, Groups>(), new Map<string, string | null>()];
-  const note = (place: string, path: string): void => {
+  const unmeasured: UnmeasuredCode[] = [];
+  const sealsCode = [...allowed].some((name) => LOADS_CODE.test(name));
+  const note = (place: string, key: string, path: string): void => {
     if (!verdicts.has(path)) verdicts.set(path, verdictOn(path, script));
     const verdict = verdicts.get(path) ?? null;
     if (verdict === null) return;
     const paths = found.get(verdict) ?? new Groups();
     found.set(verdict, paths);
-    paths.add(path.replace(/\/\/[^/]*@/, '//'), place);
+    const shown = path.replace(/\/\/[^/]*@/, '//');
+    paths.add(shown, place);
+    if (bringsCode(key, path, sealsCode)) unmeasured.push({ place, cause: `${shortened(shown)} ${verdict}` });
   };
   let reachesAgent = false;
   for (const [name, service] of services)
     for (const [key, path] of pathsOf(service)) {
-      note(`services.${name}.${key}`, path);
+      note(dotted(['services', name, key]), key, path);
       reachesAgent ||=
         key === 'volumes' &&
         /run|^\/$/.test(path) &&
@@ -70,20 +72,20 @@ export function* pathWarnings({ document, services, script }: Application): Iter
     for (const path of typeof entry === 'string'
       ? [entry]
       : ['path', 'env_file'].flatMap((key) => textsOf(tableOf(entry)[key])))
-      note('include', withDefaults(path));
+      note('include', 'include', withDefaults(path));
 
   const external: string[] = [];
   for (const kind of ['configs', 'secrets', 'volumes', 'networks'])
     for (const [name, value] of Object.entries(tableOf(document[kind]))) {
       const [entry, place] = [tableOf(value), dotted([kind, name])];
       const { device, type, o: options } = tableOf(entry['driver_opts']);
-      if (typeof entry['file'] === 'string') note(place, withDefaults(entry['file']));
+      if (typeof entry['file'] === 'string') note(place, kind, withDefaults(entry['file']));
       const actual = shortOr(entry, 'name') ?? shortOr(tableOf(entry['external']), 'name') ?? name;
       const isBuiltIn = kind === 'networks' && ['host', 'bridge', 'none'].includes(actual);
       if (!/^(undefined|false|n|no|off)$/i.test(String(entry['external'])) && !isBuiltIn && !mentions(script, actual))
         external.push(place);
       if (kind !== 'volumes' || type === 'tmpfs') continue;
-      if (typeof device === 'string' && /\br?bind\b/.test(String(options))) note(place, withDefaults(device));
+      if (typeof device === 'string' && /\br?bind\b/.test(String(options))) note(place, kind, withDefaults(device));
       else if (device !== undefined || (entry['driver'] ?? 'local') !== 'local')
         yield `${place} is not on the machine's encrypted disk, and its content is not measured`;
     }
@@ -97,14 +99,27 @@ export function* pathWarnings({ document, services, script }: Application): Iter
   }
   if (external.length > 0)
     yield `${listed(external)}: external, but nothing makes that on the machine before Compose starts`;
-  const engines = [...services].flatMap(([name, service]) =>
-    service['use_api_socket'] === true ? [shortened(name)] : [],
-  );
-  if (engines.length > 0)
-    yield `service ${listed(engines)}: use_api_socket lets the container start code that is not measured`;
+  yield* unmeasured;
+  const engines = [...services].flatMap(([name, service]) => (service['use_api_socket'] === true ? [name] : []));
+  const cause = 'use_api_socket lets the container start code that is not measured';
+  if (engines.length > 0) yield `service ${listed(engines)}: ${cause}`;
+  for (const name of engines) yield { place: dotted(['services', name, 'use_api_socket']), cause };
   const mayBeElsewhere = 'include' in document || [...services.values()].some((service) => 'extends' in service);
   if (!reachesAgent && !mayBeElsewhere)
     yield 'no service can get keys: add /var/run/dstack.sock:/var/run/dstack.sock to its volumes';
+}
+
+/**
+ * Compose obeys the files of some keys. The file of a mount is data, unless it is the way to the container engine.
+ * @param sealsCode true if a sealed variable has a name that loads code
+ */
+function bringsCode(key: string, path: string, sealsCode: boolean): boolean {
+  if (key === 'include' || key === 'extends') return true;
+  const real = onMachine(path);
+  if (key !== 'env_file') return real === '/' || ENGINE.test(real);
+  return (
+    OF_THE_HOST.test(real) || real.endsWith('/.host-shared/.sealed-env') || (sealsCode && SEALED_VALUES.test(real))
+  );
 }
 
 export function* pathsOf(service: Table): Iterable<readonly [key: string, path: string]> {
@@ -130,7 +145,7 @@ export function onMachine(path: string): string {
 
 /** Null if there is nothing to say. */
 function verdictOn(path: string, script: string): string | null {
-  if (/^(\w+:\/\/|git@)/.test(path)) return 'is fetched at each boot, and is not measured';
+  if (REMOTE.test(path)) return 'is fetched at each boot, and is not measured';
   const real = onMachine(path);
   if (HARMLESS.some((pattern) => pattern.test(real))) return null;
   const known = KNOWN.find(([pattern]) => pattern.test(real));

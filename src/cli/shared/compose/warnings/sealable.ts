@@ -13,20 +13,46 @@ import {
   tableOf,
   textsOf,
 } from '../../../../lib/compose/tree.js';
-import { type Application, Groups, listed } from './application.js';
-import { ShellUses } from './shell-uses.js';
-import { CHOOSES_PEERS, GRANTS_LOGIN, LOADS_CODE, namesPeer, OF_A_SCRIPT, STEERS_START } from './special-variables.js';
+import { type Application, type Finding, Groups, listed, type UnmeasuredCode } from './application.js';
+import { isPinned } from './images.js';
+import { type Effect, ShellUses } from './shell-uses.js';
+import {
+  anyOf,
+  CHOOSES_PEERS,
+  CHOOSES_START,
+  GRANTS_LOGIN,
+  LOADS_CODE,
+  namesPeer,
+  OF_A_SCRIPT,
+  STEERS_START,
+} from './special-variables.js';
 
 // Anybody can seal, so the host chooses the value of every allowed name. That is harmless in two places: as the value of
 // an ordinary variable of a container, and as a secret. Every other place gets a warning.
 
 const HOOKS = ['pre_start', 'post_start', 'pre_stop'];
 
-export function* sealableWarnings({ document, services, allowed, entries, script }: Application): Iterable<string> {
+/** These keys of a service choose neither its code nor its rights. Every other key is taken to do so. */
+const CHOOSES_NO_CODE = anyOf(String.raw`
+  annotations attach blkio_config container_name cpu\w+ depends_on deploy dns\w* domainname expose external_links extra_hosts
+  hostname labels links logging mac_address mem\w+ networks oom_\w+ pids_limit ports restart scale shm_size stdin_open
+  stop_grace_period stop_signal tty ulimits`);
+
+export function* sealableWarnings({ document, services, allowed, entries, script }: Application): Iterable<Finding> {
   const places = new Groups();
-  const note = (names: readonly string[], place: string): void => names.forEach((name) => places.add(name, place));
+  const unmeasured: UnmeasuredCode[] = [];
+  /** @param codeAt the place for `insecure_unmeasured`, if the value chooses code */
+  const note = (names: readonly string[], choice: string, codeAt: Path | null): void => {
+    for (const name of names) places.add(name, choice);
+    if (codeAt !== null && names.length > 0)
+      unmeasured.push({ place: dotted(codeAt), cause: `anybody can seal ${listed(names)}, and so choose ${choice}` });
+  };
   const noteAll = (value: unknown, at: Path): void =>
-    eachText(value, (text, path) => text.includes('$') && note(variablesIn(text), placeOf(path)), [...at]);
+    eachText(
+      value,
+      (text, path) => text.includes('$') && note(variablesIn(text), placeOf(path), codePlaceOf(path, text)),
+      [...at],
+    );
 
   for (const [name, service] of services) {
     const at = ['services', name];
@@ -39,12 +65,14 @@ export function* sealableWarnings({ document, services, allowed, entries, script
           : value === null
             ? [variable]
             : variablesIn(value);
-        const effect = isPattern ? 'the name and the value of an entry of' : effectOf(variable, runs);
+        const effect = isPattern ? ANY_ENTRY : effectOf(variable, runs);
+        const entry = [...path, 'environment', ...(isPattern ? [] : [variable])];
         for (const source of sources.filter((one) => allowed.has(one))) {
           // The program may have a name of its own for the peer.
           const isPeer = namesPeer(source) || value?.includes('spiffe://') === true;
           const said = effect ?? (isPeer ? choosesPeer(variable) : null);
-          if (said !== null) note([source], `${said} ${dotted([...path, 'environment'])}`);
+          if (said !== null)
+            note([source], `${said.clause} ${dotted([...path, 'environment'])}`, said.isCode ? entry : null);
         }
       }
       for (const [key, value] of Object.entries(rest)) {
@@ -61,22 +89,24 @@ export function* sealableWarnings({ document, services, allowed, entries, script
         typeof target === 'string' && !posix.resolve('/run/secrets', target).startsWith('/run/secrets/');
       if (typeof environment !== 'string' || !allowed.has(environment)) continue;
       const where = dotted([...at, 'secrets']);
-      if (isElsewhere) note([environment], `the file outside /run/secrets in ${where}`);
-      else if (namesPeer(environment)) note([environment], `${choosesPeer(environment)} ${where}`);
+      if (isElsewhere) note([environment], `the file outside /run/secrets in ${where}`, [...at, 'secrets']);
+      else if (namesPeer(environment)) note([environment], `${choosesPeer(environment).clause} ${where}`, null);
     }
     // An argument without a value comes from Compose's own environment.
     for (const [argument, value] of assignmentsOf(buildOf(service['build'])['args']))
-      if (value === null && allowed.has(argument)) note([argument], placeOf([...at, 'build', 'args']));
+      if (value === null && allowed.has(argument))
+        note([argument], placeOf([...at, 'build', 'args']), [...at, 'build']);
   }
   for (const [key, value] of Object.entries(document)) if (!/^(services$|version$|x-)/.test(key)) noteAll(value, [key]);
   for (const [name, config] of Object.entries(tableOf(document['configs']))) {
     const { environment } = tableOf(config);
     if (typeof environment === 'string' && allowed.has(environment))
-      note([environment], `the file of ${dotted(['configs', name])}`);
+      note([environment], `the file of ${dotted(['configs', name])}`, ['configs', name]);
   }
 
-  for (const [name, effect] of new ShellUses().addScript(script).effects())
-    if (allowed.has(name)) note([name], `${name}, ${effect}, in the script that runs before Compose`);
+  for (const [name, { clause, isCode }] of new ShellUses().addScript(script).effects())
+    if (allowed.has(name))
+      note([name], `${name}, ${clause}, in the script that runs before Compose`, isCode ? ['pre_launch_script'] : null);
 
   const logins = [...allowed].filter((name) => GRANTS_LOGIN.test(name));
   if (logins.length > 0)
@@ -87,25 +117,46 @@ export function* sealableWarnings({ document, services, allowed, entries, script
   if (bare.length > 0)
     yield `allowed_envs has ${listed(bare, 32)} with and without a rule, so an OS image that knows no rules allows any value: take the bare name out`;
   const steering = [...allowed].filter((name) => STEERS_START.test(name) && !OF_A_SCRIPT.test(name));
-  if (steering.length > 0)
-    yield `anybody can seal ${listed(steering, 32)}, which the machine's start script or its docker compose reads: use another name`;
+  if (steering.length > 0) yield steersStart(steering);
+  for (const name of steering)
+    if (CHOOSES_START.test(name)) yield { place: dotted(['allowed_envs', name]), cause: steersStart([name]) };
+  yield* unmeasured;
   const alike = new Groups();
   for (const [name, where] of places) alike.add(listed(where, 4), name);
   for (const [where, names] of alike) yield `anybody can seal ${listed(names, 32)}, and so choose ${where}`;
 }
 
+const steersStart = (names: readonly string[]): string =>
+  `anybody can seal ${listed(names, 32)}, which the machine's start script or its docker compose reads: use another name`;
+
+const ANY_ENTRY: Effect = { clause: 'the name and the value of an entry of', isCode: true };
+
 /** Null for an ordinary variable. */
-function effectOf(variable: string, runs: ReadonlyMap<string, string>): string | null {
-  if (LOADS_CODE.test(variable)) return `${variable}, which loads code, in`;
-  if (runs.has(variable)) return `${variable}, ${runs.get(variable)}, in`;
-  if (GRANTS_LOGIN.test(variable)) return `${variable}, which decides who logs in, in`;
+function effectOf(variable: string, runs: ReadonlyMap<string, Effect>): Effect | null {
+  if (LOADS_CODE.test(variable)) return { clause: `${variable}, which loads code, in`, isCode: true };
+  const inShell = runs.get(variable);
+  if (inShell !== undefined) return { ...inShell, clause: `${variable}, ${inShell.clause}, in` };
+  if (GRANTS_LOGIN.test(variable)) return { clause: `${variable}, which decides who logs in, in`, isCode: false };
   return CHOOSES_PEERS.test(variable) || namesPeer(variable) ? choosesPeer(variable) : null;
 }
 
-const choosesPeer = (variable: string): string => `${variable}, which decides whom the program trusts or talks to, in`;
+const choosesPeer = (variable: string): Effect => ({
+  clause: `${variable}, which decides whom the program trusts or talks to, in`,
+  isCode: false,
+});
+
+/** Gives the place for `insecure_unmeasured` of a text with a variable, or null if that text chooses no code. */
+function codePlaceOf(path: Path, text: string): Path | null {
+  const [top, , key, inner] = path;
+  if (top === 'name' || top === 'networks') return null;
+  if (top !== 'services') return path.slice(0, top === 'include' ? 1 : 2);
+  // A digest fixes the image, whichever registry or tag stands before it.
+  const isHarmless = key === 'image' ? isPinned(text) : CHOOSES_NO_CODE.test(String(key));
+  return isHarmless || (key === 'healthcheck' && inner !== 'test') ? null : path.slice(0, 3);
+}
 
 /** The variables that steer a shell in the container, as in `sh -c "$$START"`. */
-function shellEffects(service: Table): ReadonlyMap<string, string> {
+function shellEffects(service: Table): ReadonlyMap<string, Effect> {
   const { test } = tableOf(service['healthcheck']);
   const hooks = HOOKS.flatMap((key) => listOf(service[key]).map((hook) => tableOf(hook)['command']));
   const uses = new ShellUses();

@@ -6,9 +6,17 @@ import { anyOf, CHOOSES_PEERS, LOADS_CODE, namesPeer } from './special-variables
 // In a shell, a value is harmless as a quoted argument of a fixed program that does not run its arguments. Every other use
 // is reported.
 
-const RUNS = 'which a shell runs as a command';
-const SPLITS = 'which a shell expands without quotes';
-const FILE = 'which a shell uses as a file or its content';
+/** The effect of a variable's value. */
+export interface Effect {
+  /** This clause follows the name of the variable in a message. */
+  readonly clause: string;
+  /** The value chooses code, whichever program gets it. */
+  readonly isCode: boolean;
+}
+
+const RUNS: Effect = { clause: 'which a shell runs as a command', isCode: true };
+const SPLITS: Effect = { clause: 'which a shell expands without quotes', isCode: false };
+const FILE: Effect = { clause: 'which a shell uses as a file or its content', isCode: false };
 
 const KEYWORD = anyOf(String.raw`if then elif else while until do time ! \{`);
 /** They start the program that follows their options. */
@@ -26,7 +34,7 @@ const MAX_READ = 16;
 
 /** The variables that steer some shell commands, each with a clause that says how. */
 export class ShellUses {
-  readonly #effects = new Map<string, string>();
+  readonly #effects = new Map<string, Effect>();
   /** For each variable that is assigned, those that its value comes from. */
   readonly #sources = new Groups();
   readonly #functions = new Set<string>();
@@ -45,10 +53,16 @@ export class ShellUses {
     return this;
   }
 
-  effects(): ReadonlyMap<string, string> {
+  effects(): ReadonlyMap<string, Effect> {
     const effects = new Map(this.#effects);
     for (const [name, effect] of effects)
-      for (const source of this.#sources.get(name) ?? []) if (!effects.has(source)) effects.set(source, effect);
+      for (const source of this.#sources.get(name) ?? []) {
+        const known = effects.get(source);
+        if (known !== undefined && (known.isCode || !effect.isCode)) continue;
+        // The entry moves to the end, so that the loop also passes the graver effect on to its sources.
+        effects.delete(source);
+        effects.set(source, effect);
+      }
     return effects;
   }
 
@@ -84,7 +98,7 @@ export class ShellUses {
       if (assigned !== undefined) {
         for (const source of namesIn([word])) this.#sources.add(assigned, source);
         if (LOADS_CODE.test(assigned) || CHOOSES_PEERS.test(assigned) || namesPeer(assigned))
-          this.#note([word], `which a shell puts into ${assigned}`);
+          this.#note([word], { clause: `which a shell puts into ${assigned}`, isCode: LOADS_CODE.test(assigned) });
         else if (isArgument && word.variables.some(({ isQuoted }) => !isQuoted)) this.#note([word], SPLITS);
       } else if (word.variables.length > 0) return words.slice(at);
       else if (WRAPPER_WITH_OPERAND.test(name)) [operands, isArgument] = [1, true];
@@ -97,8 +111,8 @@ export class ShellUses {
     return [];
   }
 
-  #note(words: readonly Word[], effect: string): void {
-    for (const name of namesIn(words)) if (this.#effects.get(name) !== RUNS) this.#effects.set(name, effect);
+  #note(words: readonly Word[], effect: Effect): void {
+    for (const name of namesIn(words)) if (this.#effects.get(name)?.isCode !== true) this.#effects.set(name, effect);
   }
 }
 

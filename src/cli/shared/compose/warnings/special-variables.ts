@@ -5,7 +5,8 @@ export const anyOf = (names: string): RegExp => new RegExp(`^(${names.trim().spl
 /** Not `ENV`, which only an interactive shell reads. */
 const OF_ANY_PROGRAM = String.raw`
   PATH HOME SHELL BASH_ENV BASHOPTS SHELLOPTS PS4 PROMPT_COMMAND ZDOTDIR XDG_(CONFIG|DATA)_(HOME|DIRS)
-  LD_\w+ GCONV_PATH GLIBC_TUNABLES LOCPATH OPENSSL_(CONF|MODULES|ENGINES) GIT_(SSH|CONFIG|EXEC_PATH|ASKPASS|PROXY_COMMAND)\w*`;
+  LD_(PRELOAD|AUDIT|LIBRARY_PATH|ORIGIN_PATH|DYNAMIC_WEAK|DEBUG\w*|PROFILE\w*)
+  GCONV_PATH GLIBC_TUNABLES LOCPATH OPENSSL_(CONF|MODULES|ENGINES) GIT_(SSH|CONFIG|EXEC_PATH|ASKPASS|PROXY_COMMAND)\w*`;
 
 /** Variables that are not ordinary: loaders, shells and runtimes read them. */
 export const LOADS_CODE = anyOf(String.raw`${OF_ANY_PROGRAM}
@@ -46,6 +47,11 @@ export function namesPeer(variable: string): boolean {
 export const STEERS_START = anyOf(String.raw`${OF_ANY_PROGRAM}
   (DOCKER|COMPOSE|BUILDX|BUILDKIT|EXPERIMENTAL_BUILDKIT|NERDCTL|CONTAINERD)_\w+ APP_COMPOSE_FILE TMPDIR
   SSL_CERT_(FILE|DIR) (HTTPS?|ALL)_PROXY (https?|all)_proxy`);
+
+/** With these names among those, the start script or Compose runs other code, files or engines. */
+export const CHOOSES_START = anyOf(String.raw`${OF_ANY_PROGRAM}
+  DOCKER_(HOST|CONTEXT|CONFIG) COMPOSE_(FILE|ENV_FILES|PROFILES) BUILDX_(BUILDER|CONFIG) BUILDKIT_HOST
+  EXPERIMENTAL_BUILDKIT_SOURCE_POLICY NERDCTL_TOML CONTAINERD_ADDRESS APP_COMPOSE_FILE`);
 
 /** Names that people give the variables of their own scripts. Docker reads none of them. */
 export const OF_A_SCRIPT = /^DOCKER_(\w+_)?(USER|USERNAME|PASS|PASSWORD|TOKEN|REGISTRY|IMAGE|TAG)$/;
