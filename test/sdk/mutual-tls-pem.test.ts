@@ -91,10 +91,11 @@ describe('connectOptions', () => {
     onTestFinished(() => void server.close());
     await once(server.listen(0, '127.0.0.1'), 'listening');
     const { port } = server.address() as AddressInfo;
-    const options = { agent: new Agent(), ...orders.tls.connectOptions([PAYMENTS]) };
-    expect([await get(port, options), await get(port, options)]).toEqual(['resumed: false', 'resumed: false']);
+    const twice = async (agent: Agent) => [await get(port, { agent }), await get(port, { agent })];
+    const options = orders.tls.connectOptions([PAYMENTS]);
+    expect(await twice(new Agent(options))).toEqual(['resumed: false', 'resumed: false']);
     const { session: _, ...resuming } = options as typeof options & { session: undefined };
-    expect(await get(port, resuming)).toBe('resumed: true');
+    expect(await twice(new Agent(resuming))).toEqual(['resumed: false', 'resumed: true']);
   });
 
   it('need a peer', async () => {
