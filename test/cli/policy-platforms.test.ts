@@ -22,8 +22,8 @@ async function site(settings: string, present?: object) {
   await p.init({ osImage, rootCa: newRoot(), appId });
   // Earlier releases also wrote files that name no platform or no project.
   p.write('dstack-app.toml', `[production]\n${settings}`);
-  const { gcp_projects: gcpProjects, platforms = gcpProjects && ['gcp-tdx'] } = readSettings(p.folder).production;
-  p.write('expect.json', JSON.stringify({ version: 1, ...p.expected(), platforms, gcpProjects }));
+  const { gcp_projects: projects, platforms: named = projects && ['gcp-tdx'] } = readSettings(p.folder).production;
+  p.write('expect.json', JSON.stringify({ version: 1, ...p.expected(), platforms: named, gcpProjects: projects }));
   const options = { policy: p.at('policy.json'), json: false, appId };
   return {
     ...p,

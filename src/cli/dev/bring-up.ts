@@ -5,6 +5,7 @@ import { DEFAULT_PLATFORMS } from '../../kms/policy/file/platform-denial-reasons
 import { valueAt } from '../../lib/config/merge.js';
 import { hex } from '../../lib/encoding/hex.js';
 import { developmentGcpPcr0 } from '../../simulator/gcp/gcp-firmware.js';
+import { DEVELOPMENT_GCP_PROJECT } from '../../simulator/tpm/tpm-pki.js';
 import { withEditLock } from '../policy/edit-lock.js';
 import { answered, ok, opened, refusalOf } from './responses.js';
 import { awaitOnboarding, bootstrap, caPublicKey, hasRootKeys, systemRoot } from './bootstrap.js';
@@ -174,6 +175,7 @@ export async function describeSystem(
       collateral: paths.collateral,
       knownMeasurements: join(directory, 'images.json'),
       gcpPcr0: [hex(developmentGcpPcr0())],
+      gcpProjects: [DEVELOPMENT_GCP_PROJECT],
     },
     ...app,
     policyFile: paths.policy,

@@ -85,7 +85,8 @@ function keptProvider(previous: Previous | null): KeyProviderKind {
 }
 
 function developmentTarget(file: string, system: DevelopmentSystem, kmsRoot: string): Target {
-  const { osImage, platform, gpus, applications } = system;
+  const { osImage, platform, gpus, applications, verification } = system;
+  const gcpProjects = (platform === 'gcp-tdx' && verification.gcpProjects) || null;
   const path = existsSync(file) ? realpathSync(file) : file;
   return {
     keyProvider: 'kms',
@@ -93,7 +94,7 @@ function developmentTarget(file: string, system: DevelopmentSystem, kmsRoot: str
     isDevelopment: true,
     label: 'that of dstack dev; use --root-ca for production',
     osImages: [osImage],
-    platformRules: { platforms: platform === undefined ? null : [platform], gcpProjects: null },
+    platformRules: { platforms: platform === undefined ? null : [platform], gcpProjects },
     gpus: gpus || undefined,
     appId: applications.find((application) => application.file === path)?.appId,
   };

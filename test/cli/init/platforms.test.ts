@@ -68,10 +68,11 @@ it('follows the platform of a development system, and takes none into production
   await p.init();
   p.enterDevelopment(image, root, 'tdx');
   expect((await p.init()).written).toEqual([]);
-  for (const platform of ['tdx', 'sev-snp']) {
+  for (const platform of ['tdx', 'gcp-tdx', 'sev-snp']) {
     p.enterDevelopment(image, root, platform);
     await p.init({ force: true });
     expect(p.expected().platforms).toEqual([platform]);
+    expect(p.expected().gcpProjects).toEqual(platform === 'gcp-tdx' ? ['12'] : undefined);
   }
   await p.init(PRODUCTION);
   expect(p.expected().platforms).toEqual(['tdx']);

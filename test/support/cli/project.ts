@@ -41,8 +41,8 @@ export async function project(files: Record<string, string> = {}) {
       return { text, ...(json as { warnings: string[]; changes: string[]; kept: string[]; written: string[] }) };
     },
     /** Leaves the `system.json` of a development system, and makes this its shell. */
-    enterDevelopment(osImage: string, kmsRoot = newRoot(), platform?: string): string {
-      const verification = { roots: [], collateral: '', knownMeasurements: '', gcpPcr0: [] };
+    enterDevelopment(image: string, kmsRoot = newRoot(), platform?: string): string {
+      const verification = { roots: [], collateral: '', knownMeasurements: '', gcpPcr0: [], gcpProjects: ['12'] };
       mkdirSync(at('system'), { recursive: true });
       write(
         'system/system.json',
@@ -52,7 +52,7 @@ export async function project(files: Record<string, string> = {}) {
           kmsUrl: '',
           kmsRoot,
           policyFile: '',
-          osImage,
+          osImage: image,
           platform,
           gpus: 2,
           verification,

@@ -27,6 +27,8 @@ const systemFile = z.object({
     collateral: z.string(),
     knownMeasurements: z.string(),
     gcpPcr0: z.array(z.string()),
+    /** The file of dstack-node 0.7 and earlier lacks it. */
+    gcpProjects: z.array(z.string()).optional(),
   }),
   applications: z
     .array(z.object({ file: z.string(), appId: z.string(), agentSocket: z.string().optional() }))
