@@ -38,10 +38,12 @@ export function atNewestBlock<T>(chain: Chain, read: (view: View, findNewer: Fin
 /** An endpoint counts only if its chain has that block too. */
 async function newerThan({ number, hash }: Header, reports: readonly Report[]): Promise<readonly string[]> {
   const ahead = reports.filter(({ head }) => head.number > number);
-  const headers = await Promise.allSettled(ahead.map(({ endpoint }) => headerAt(endpoint, number)));
-  return ahead
-    .filter((_, index) => headers[index]?.status === 'fulfilled' && headers[index].value.hash === hash)
-    .map(({ endpoint, head }) => `${endpoint.origin} is at block ${head.number}, but a quorum only at block ${number}`);
+  const findings = ahead.map(async ({ endpoint, head }) => {
+    const [own] = await Promise.allSettled([headerAt(endpoint, number)]);
+    if (own.status === 'rejected' || own.value.hash !== hash) return [];
+    return [`${endpoint.origin} is at block ${head.number}, but a quorum only at block ${number}`];
+  });
+  return (await Promise.all(findings)).flat();
 }
 
 async function newestView(chain: Chain, reports: readonly Report[], failures: readonly string[]): Promise<View> {

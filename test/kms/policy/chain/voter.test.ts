@@ -104,3 +104,25 @@ it.each<[heads: (number | null)[], found: string, numbers: number[]]>([
     expect(await newestOf(...heads)).toEqual({ found, numbers });
   },
 );
+
+it('a command names the endpoints that continue its block, and waits for a silent one only for a timeout', async () => {
+  const voterOf = (origin: string, head: number, earlier: () => unknown): Voter => {
+    const ask = async (_method: string, [block]: unknown[], read: (json: unknown) => unknown) =>
+      read({ result: block === '0x5' ? earlier() : { number: `0x${head}`, hash: filled(head), timestamp: '0x0' } });
+    return new Voter({ origin, ask, counts: { dissents: 0 } } as unknown as Endpoint, CONFIG, zero, zero);
+  };
+  const fifth = (hash: number) => () => ({ number: '0x5', hash: filled(hash), timestamp: '0x0' });
+  const silent = { endpoint: {}, findHeaders: () => new Promise(() => undefined) } as unknown as Voter;
+  const voters = [
+    ...['a', 'b'].map((origin) => voterOf(origin, 5, fifth(5))),
+    voterOf('ahead', 7, fifth(5)),
+    voterOf('forked', 8, fifth(1)),
+    voterOf('forgetful', 9, () => null),
+    silent,
+  ];
+  const config = { ...CONFIG, quorum: 2, timeoutMs: 10 };
+  const chain = { config, voters, now: zero, retrying: (attempt: () => unknown) => attempt() } as unknown as Chain;
+  expect(await atNewestBlock(chain, (_view, findNewer) => findNewer())).toEqual([
+    'ahead is at block 7, but a quorum only at block 5',
+  ]);
+});
