@@ -117,7 +117,11 @@ function endOfValues(parameters: readonly AbiParameters.Parameter[], bytes: Buff
     if (numberAt(start + 32 * index) !== end - start || length > bytes.length) return Infinity;
     if ('components' in parameter) end = endOfValues(parameter.components, bytes, end);
     else if (type.endsWith('[]'))
-      end = endOfValues(new Array<AbiParameters.Parameter>(length).fill({ type: type.slice(0, -2) }), bytes, end + 32);
+      end = endOfValues(
+        Array.from({ length }, () => ({ type: type.slice(0, -2) })),
+        bytes,
+        end + 32,
+      );
     else end += 32 + 32 * Math.ceil(length / 32);
   }
   return end;
