@@ -81,7 +81,7 @@ test('the errors of a proxy end neither the polling nor the set-up', async (cont
   proxy.respond = async ({ url, method }, response, body) => {
     const failure = url === '/status.json' ? failures.shift() : undefined;
     if (failure !== undefined) return void response.writeHead(failure).end('<html>Bad Gateway</html>');
-    const answer = await fetch(`http://127.0.0.1:${kms.port}${url}`, { method, body: body || null });
+    const answer = await fetch(`http://127.0.0.1:${kms.port}${url}`, method === 'POST' ? { method, body } : {});
     response.writeHead(answer.status, { 'content-type': answer.headers.get('content-type') ?? '' });
     response.end(await answer.text());
   };
