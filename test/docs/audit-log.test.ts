@@ -46,6 +46,8 @@ it('the commands read the log of a KMS with a disk, and that of one without', as
       '--admin https://kms-a.example.com:8001 --root-ca kms-ca.pem': '--admin unix:kms-a/admin.sock',
       '--admin https://kms-b.example.com:8001 --root-ca kms-ca.pem': '--admin unix:kms-b/admin.sock',
       ...own,
+      // This log has only its last file, so nothing can be deleted. test/cli/fleet/archived-logs.test.ts has a longer one.
+      'dstack kms acknowledge --archived': '! dstack kms acknowledge --archived',
       '/etc/kms/certs': 'kms-a',
       '3327603e': APP_ID.slice(0, 8),
       'kubectl logs -l app.kubernetes.io/name=dstack-kms --tail=-1': 'cat "output of the pod"',

@@ -92,7 +92,9 @@ it('upgrades in three commands, and loses no call', async () => {
   expect(operator.policy.kms.mrAggregated).toEqual(measurements());
   const log = globSync(join(practice.directory, 'audit/a/**/*.jsonl')).map((file) => readFileSync(file, 'utf8'));
   expect(log.join()).toContain(APP.appId);
-  await operator.run('status');
+  expect(await operator.run('status', 1)).toMatch(
+    /^PROBLEM: the last backup lacks the files of d, e, f.*\nNext: dstack fleet backup/m,
+  );
 });
 
 it('gives one application new keys, once', async () => {

@@ -78,13 +78,14 @@ it('the check of "Move from a file" fails while the old service answers', async 
   await policy(`allow-kms ${probe}`);
   expect(await operator.run('status', 1)).toContain('is not the policy in force');
   await practice.servePolicy(server.url());
-  await operator.run('status');
+  expect(await operator.run('status', 1)).toContain('which this folder does not know');
+  await operator.run(`status --without ${'f'.repeat(64)}`);
   await policy(`revoke-kms ${probe}`);
 });
 
 it('a revocation takes one', async () => {
   const inOldMaster = `allow-kms --measurement ${'ee'.repeat(32)} --policy ${at('policy.json')}`;
-  expect(await policyCommand(inOldMaster)).toContain('names a database');
+  expect(await policyCommand(inOldMaster, {}, 1)).toContain('names a database');
   await allow(APP.composeHash);
   expect([await keyAt('a'), await keyAt('b')]).toEqual([expect.stringMatching(KEY), await keyAt('a')]);
   await policy(`revoke --compose-hash ${APP.composeHash}`);
@@ -154,7 +155,7 @@ it('an upgrade takes four, and can replace the admin token', async () => {
   expect(await keyAt('d')).toBe(key);
   expect(tokenHashes()).toEqual([expect.not.stringContaining(String(oldToken))]);
   await expect(operator.administer('c', 'status')).rejects.toThrow(/token/i);
-  expect(await operator.run('status')).not.toContain('Warning');
+  expect(await operator.run('status')).toContain('No problem was found');
 });
 
 it('an old copy of the folder gives no new machine the replaced token, whatever its policy says', async () => {
