@@ -14,12 +14,12 @@ export function settledSoon<T>(
       clearTimeout(timer);
       resolve([...results]);
     };
-    for (const [index, promise] of promises.entries())
-      void Promise.allSettled([promise]).then(([result]) => {
-        results[index] = result;
-        if (!results.includes(null)) end();
-        else if (results.filter((one) => one?.status === 'fulfilled').length >= needed)
-          timer ??= setTimeout(end, graceMs);
-      });
+    const follow = async (index: number, promise: Promise<T>): Promise<void> => {
+      [results[index]] = await Promise.allSettled([promise]);
+      if (!results.includes(null)) end();
+      else if (results.filter((one) => one?.status === 'fulfilled').length >= needed)
+        timer ??= setTimeout(end, graceMs);
+    };
+    for (const [index, promise] of promises.entries()) void follow(index, promise);
   });
 }
