@@ -90,11 +90,16 @@ describe.for([
     const file = join(await scratch(), 'expect.json');
     const composeHashes = [createHash('sha256').update(readFileSync(composeFile)).digest('hex')];
 
-    const run = async ({ application = url, verifier = service.url, expected = {} } = {}): Promise<string> => {
+    const run = async ({
+      application = url,
+      verifier = service.url,
+      expected = {},
+      accept = ['simulated'],
+    } = {}): Promise<string> => {
       writeFileSync(file, JSON.stringify({ version: 1, composeHashes, osImages: [osImage], ...expected }));
       // A verdict must not pass through a proxy.
       const env = { ...process.env, DSTACK_VERIFIER_URL: verifier, http_proxy: `http://${closed}`, no_proxy: '' };
-      const child = spawn(program, [...words, application, file, 'simulated'], {
+      const child = spawn(program, [...words, application, file, ...accept], {
         env: { ...env, https_proxy: '', HTTPS_PROXY: '' },
         stdio: ['ignore', 'pipe', 'ignore'],
       });
@@ -110,7 +115,9 @@ describe.for([
     expect(await run({ expected: { gpus: 2 } })).toMatch(/^succeeds: SIMULATED, [^\n]* and GPUs as expected/);
 
     const gateway = await startServer(async (request, response) => response.end(await evidenceFor(request.url)));
-    expect(await run({ application: gateway })).toMatch(/^succeeds: SIMULATED[^\n]*connection not checked\n$/);
+    // Only the script for curl sends no certificate.
+    const behindGateway = name === 'curl' ? /^succeeds: .*connection not checked\n$/ : /^fails: REFUSED CONNECTION_NOT/;
+    expect(await run({ application: gateway })).toMatch(behindGateway);
 
     if (name !== 'curl') {
       const [own, proxy] = [identityOf('site'), identityOf('proxy')];
@@ -121,7 +128,8 @@ describe.for([
       const client = new DstackClient(machine.agent.directory.dstackSock);
       for (const otherwise of [[400, 'not 32 bytes'], await client.answerChallenge('01')]) {
         const older = await serveTls(own, (given) => (given.length === 64 ? client.answerChallenge(given) : otherwise));
-        expect(await run({ application: older.url })).toMatch(/^succeeds: SIMULATED[^\n]*connection not checked\n$/);
+        const said = await run({ application: older.url, accept: ['simulated', 'forwarded'] });
+        expect(said).toMatch(/^succeeds: SIMULATED[^\n]*connection not checked\n$/);
       }
     }
 

@@ -12,6 +12,7 @@ import { copied, expectAccessible, navigate, shows, text } from '../support/look
 import { startFakeServer } from '../support/http-fake.js';
 import { agentDirectory, call, onSocket, type RunningAgent, startAgent } from '../support/running-agent.js';
 import { runShown } from '../support/shown-command.js';
+import { DEVELOPMENT_GCP_PROJECT } from '../../src/simulator/tpm/tpm-pki.js';
 
 function pageOf({ listeners }: RunningAgent): string {
   const address = listeners.external?.address;
@@ -81,8 +82,9 @@ test('its command works as shown on every platform, and refuses another applicat
       save('system.json', { ...unused, verification: trust });
       await navigate(page, url);
       await shows(page, 'dstack verify');
+      const projects = platform === 'gcp-tdx' ? { gcpProjects: [DEVELOPMENT_GCP_PROJECT] } : {};
       const verified = async (published: object): Promise<string> => {
-        save('clients/expect.json', { version: 1, ...published });
+        save('clients/expect.json', { version: 1, platforms: [platform], ...projects, ...published });
         return runShown(await copied(page, 'command'), folder, { DSTACK_DEV_DIR: folder });
       };
       const compose = platform === 'nitro' ? {} : { composeHashes: [hex(sha256(readFileSync(composeFile)))] };

@@ -35,7 +35,7 @@ test('the links of `dstack dev` lead from Onboard to a verdict', async (context)
     await navigate(page, verifier);
     await shows(page, 'What the evidence names');
     expect(await text(page, 'headline')).toBe('Simulated hardware: this proves nothing');
-    expect(await text(page, 'summary')).toContain('application and operating system as expected');
+    expect(await text(page, 'summary')).toContain('application, operating system and KMS as expected');
     await expectAccessible(page, 'verifier-development');
     await enter(page, 'url', agent);
     await click(page, 'verify');

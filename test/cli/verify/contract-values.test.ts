@@ -16,10 +16,14 @@ it.each([
   [31, 20, 'APPLICATION_NOT_MEASURED'],
   [32, 19, 'APPLICATION_NOT_MEASURED'],
 ])('a compose hash of %i bytes and an instance id of %i: refusal %s', async (hashBytes, idBytes, code) => {
-  const values = { composeHash: Buffer.alloc(hashBytes, 1), instanceId: Buffer.alloc(idBytes, 2) };
-  const app = { ...APP, ...values, keyProvider: { name: 'kms', id: 'c5'.repeat(91) }, storageFs: 'zfs' } as const;
+  const measured = {
+    'app-id': APP.appId,
+    'compose-hash': Buffer.alloc(hashBytes, 1),
+    'instance-id': Buffer.alloc(idBytes, 2),
+  };
+  const events = Object.entries(measured).map(([event, payload]) => ({ event, payload, version: 1 as const }));
   const ask = vi.fn(async () => ({ version: null, image: null, root: null, refusal: null, place: 'block 1' }));
-  const { refusal } = await verdictOn(machineOf(APP, { app }), {
+  const { refusal } = await verdictOn(machineOf(APP, { app: { events } }), {
     images: knownImages({ [hex(IMAGE)]: [launchMeasurements(IMAGE)] }),
     expected: { challenge: CHALLENGE },
     accept: ['simulated'],

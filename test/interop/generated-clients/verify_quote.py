@@ -20,7 +20,8 @@ answer = quote.sync(client=client, encoding=QuoteEncoding.BASE64, report_data="1
 decoded = base64.b64decode(answer.quote, validate=True)
 evidence = json.dumps({"quote": decoded.hex(), "event_log": answer.event_log, "vm_config": answer.vm_config})
 
+accept = ["simulated", "any-application", "any-os-image", "unpinned-kms"]
 for report_data in ("1234", "5678"):
-    request = VerifierV1VerifyRequest(evidence_text=evidence, report_data=report_data)
+    request = VerifierV1VerifyRequest(evidence_text=evidence, report_data=report_data, accept=accept)
     verdict = prpc_verify.sync(client=verifier.Client(verifier_url, httpx_args={"trust_env": False}), body=request)
     print(f"{verdict.accepted} {verdict.code}".strip())
