@@ -2,7 +2,7 @@ import base64
 import re
 from typing import List, NoReturn, Optional, Sequence, Union
 
-from ._secret import digest, fingerprint, refuse_text
+from ._secret import digest, fingerprint, text_error
 
 #: PKCS#8 begins with 36 bytes that all P-256 keys share. Fewer bytes than this have under 96 bits of the key.
 _SHORTEST_DER = 48
@@ -40,7 +40,7 @@ class DerivedKey(bytes):
         return f"<{fingerprint('log', self)} {type(self).__name__}>"
 
     def __str__(self) -> NoReturn:
-        refuse_text("key.hex()")
+        raise text_error("key.hex()")
 
     def __int__(self) -> int:
         """Python's own error would quote the bytes."""
@@ -70,7 +70,7 @@ class Token:
         return f"<{fingerprint('log', self.token.encode())} Token of {self.spiffe_id}, expires at {self.expires_at}>"
 
     def __str__(self) -> NoReturn:
-        refuse_text("its field token")
+        raise text_error("its field token")
 
 
 class TlsKey:
@@ -97,7 +97,7 @@ class TlsKey:
         return f"<{fingerprint('log', self.key.encode())} TlsKey>"
 
     def __str__(self) -> NoReturn:
-        refuse_text("its field key")
+        raise text_error("its field key")
 
 
 def legacy_text(secret: Union[DerivedKey, TlsKey, Token]) -> str:

@@ -2,7 +2,6 @@
 
 import hmac
 import string
-from typing import NoReturn
 
 _ALPHABET = string.digits + string.ascii_uppercase + string.ascii_lowercase
 
@@ -18,8 +17,8 @@ def fingerprint(use: str, secret: bytes) -> str:
     return "".join(_ALPHABET[byte % len(_ALPHABET)] for byte in digest(use, secret)[:32])
 
 
-def refuse_text(remedy: str) -> NoReturn:
+def text_error(remedy: str) -> TypeError:
     """``print`` calls ``__str__`` for a log, and libraries call it for their secret, so no result suits both."""
-    raise TypeError(
+    return TypeError(
         f"a secret does not turn into text by itself. Where you need the text, use {remedy}. For a log, use repr()"
     )
