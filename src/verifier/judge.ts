@@ -7,7 +7,7 @@ import { isSent } from '../attestation/ra-tls/sent-evidence.js';
 import type { Sources } from '../attestation/sources.js';
 import { type Inspection, inspectEvidence, type InspectOptions } from '../attestation/verdict/inspect.js';
 import { type DetailedVerdict, judgeAnswer } from '../attestation/verdict/judge-answer.js';
-import type { InputNames } from '../attestation/verdict/next-steps.js';
+import type { InputNames } from '../attestation/verdict/input-names.js';
 import type { AnswerOptions, Engine } from '../attestation/verdict/request.js';
 import type { Schedule } from '../lib/async/sender-turns.js';
 import type { VerificationClock } from './collateral/verification-clock.js';

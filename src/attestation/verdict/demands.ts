@@ -3,11 +3,9 @@ import { AppraisalError } from '../../lib/errors/appraisal-error.js';
 import { CollateralError } from '../../lib/errors/collateral-error.js';
 import type { Waiver } from './accepted-names.js';
 import { checkOf, type Findings, isEnclave, isSevSnp, notAttestedConnection } from './check.js';
+import type { Need } from './input-names.js';
 import type { Asked } from './rows.js';
 import type { Check, CheckName, Refusal } from './verdict.js';
-
-/** An input that the verifier has left out. */
-export type Need = 'code' | 'image' | 'challenge' | 'platform' | 'project' | 'KMS root' | 'minimum' | 'revocation list';
 
 /** A demand that is not met, and what would meet it: an input, or else a name to accept. */
 export interface Unmet {

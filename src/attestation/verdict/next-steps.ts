@@ -2,26 +2,9 @@
 // since pasting one would make any machine pass.
 import { isAdvisory, isStatus } from './accepted-names.js';
 import { checkOf, isEnclave, isSevSnp } from './check.js';
-import type { Need, Unmet } from './demands.js';
+import type { Unmet } from './demands.js';
+import type { InputNames, Need } from './input-names.js';
 import type { Check } from './verdict.js';
-
-/** The inputs of one front end, each as the object of "give". */
-export type InputNames = Readonly<Record<Exclude<Need, 'platform'>, string>> & {
-  readonly platform: (name: string) => string;
-  readonly accept: (names: readonly string[]) => string;
-};
-
-export const LIBRARY_INPUTS: InputNames = {
-  code: 'the expect file as the expected values, or expected.composeHash',
-  image: 'expected.osImageHash',
-  challenge: 'expected.challenge',
-  platform: (name) => `expected.platforms: ["${name}"]`,
-  project: 'expected.gcpProjects',
-  'KMS root': 'expected.kmsRoots',
-  minimum: 'sevSnpTcbRequirements',
-  'revocation list': 'amdCertificates',
-  accept: (names) => `accept: ${JSON.stringify(names)}`,
-};
 
 interface Given {
   readonly inputs: InputNames;

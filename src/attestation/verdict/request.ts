@@ -13,7 +13,7 @@ import type { TrustRoots } from '../trust-roots.js';
 import { isAdvisory, isStatus, readAccepted } from './accepted-names.js';
 import type { Findings } from './check.js';
 import { type ExpectedBytes, readExpected } from './expected-values.js';
-import type { InputNames } from './next-steps.js';
+import type { InputNames } from './input-names.js';
 import type { ExpectedGpus, JudgeOptions, TcbPolicy } from './options.js';
 
 /** The roots, caches and threads that a service keeps between verdicts. */

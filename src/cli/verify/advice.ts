@@ -2,7 +2,7 @@
 import { NotUnderRoot } from '../../attestation/evidence-path.js';
 import { QuoteWithoutTpm } from '../../attestation/launch/refusals.js';
 import { checkOf, isSevSnp } from '../../attestation/verdict/check.js';
-import type { InputNames } from '../../attestation/verdict/next-steps.js';
+import type { InputNames } from '../../attestation/verdict/input-names.js';
 import { GpusNotBound } from '../../attestation/verdict/unbound-gpus.js';
 import type { EvidenceVerdict } from '../../attestation/verdict/verdict.js';
 

@@ -55,8 +55,10 @@ const outcomeOf = ({ accepted, summary, checks }: Verdict) => ({
 export type Said = Record<'command' | 'node' | 'sdk' | 'service' | 'page', ReturnType<typeof outcomeOf>>;
 
 /** `verifyUrl` throws a refusal, which names no check. So its code must be that of the command, whose checks then count. */
-const thrownLike = (command: Verdict & { code: string }) => (error: { code?: string }) =>
-  error.code === command.code ? command : Promise.reject(error);
+const thrownLike = (command: Verdict & { code: string }) => (error: { code?: string }) => {
+  if (error.code !== command.code) throw error;
+  return command;
+};
 
 const get = (url: string) => callUrl(new URL(url), { timeoutMs: 10_000, maxAnswer: 1 << 20 });
 /** A browser that trusts the site's CA. */
