@@ -47,8 +47,10 @@ it('dstack verify gives no verdict with a wrong value', async () => {
   const names = 'at min-tcb-evaluation gpus challenge report-data app-id device measurement accept gcp-pcr0';
   for (const option of names.split(' ').flatMap((name) => WRONG.map((value) => `--${name}=${value}`)))
     expect(await outcomeOf([...good, option]), option).toBe(2);
-  for (const name of ['expect', 'compose', 'os-image', 'sev-snp-tcb-requirements'])
-    expect(await outcomeOf([...good, `--${name}=`]), name).toBe(2);
+  for (const name of ['expect', 'compose', 'os-image', 'sev-snp-tcb-requirements']) {
+    const others = good.filter((word) => !word.startsWith(`--${name}=`));
+    expect(await outcomeOf([...others, `--${name}=`]), name).toBe(2);
+  }
 });
 
 it.each([

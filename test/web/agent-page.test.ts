@@ -72,9 +72,7 @@ test('its command works as shown on every platform, and refuses another applicat
   needChromium(context);
   await withPage('about:blank', join(agentDirectory().path, 'browser'), async (page) => {
     for (const platform of PLATFORMS) {
-      const { url, trust, composeFile, osImage } = await startMachine(platform, {}, 0, {
-        public_tcbinfo: platform !== 'nitro',
-      });
+      const { url, trust, composeFile, osImage } = await startMachine(platform);
       const folder = agentDirectory().path;
       mkdirSync(join(folder, 'clients'));
       const save = (name: string, json: unknown): void => writeFileSync(join(folder, name), JSON.stringify(json));

@@ -74,10 +74,8 @@ function showCommand({ platform, development, shows_measurements }) {
   showWords('command', [...words, development ? '--dev' : '']);
   show('about-platform', why);
   element('about-dev').hidden = !development;
-  // An enclave is its image, which its evidence names even when the rest is private.
-  const isVerifiable = shows_measurements || platform === 'AWS Nitro Enclave';
-  element('verifiable').hidden = !isVerifiable;
-  element('unverifiable').hidden = isVerifiable;
+  element('verifiable').hidden = !shows_measurements;
+  element('unverifiable').hidden = shows_measurements;
 }
 
 function showCompose(json) {

@@ -3,11 +3,7 @@
 import { element, shellWord, show, showWords } from './parts.js';
 
 /** The files that `dstack dev` writes into its folder. */
-const SIMULATOR = [
-  '--collateral "${DSTACK_DEV_DIR:-.}/collateral.json"',
-  '--root "${DSTACK_DEV_DIR:-.}/tdx-root.pem"',
-  '--accept simulated,root-keys,any-application,any-os-image',
-];
+const SIMULATOR = ['--collateral "${DSTACK_DEV_DIR:-.}/collateral.json"', '--root "${DSTACK_DEV_DIR:-.}/tdx-root.pem"'];
 const SNP_MINIMUM = '--sev-snp-tcb-requirements minimum.json';
 /** @type {Record<string, string>} */
 const PLATFORM_NEEDS = { 'dstack-amd-sev-snp': SNP_MINIMUM, 'dstack-aws-nitro-tpm': '--accept nitro-tpm' };
@@ -25,7 +21,9 @@ const PLATFORM_NEEDS = { 'dstack-amd-sev-snp': SNP_MINIMUM, 'dstack-aws-nitro-tp
 export function showVerifying({ simulated, machine }) {
   const usual = ['--online', '--expect expect.json', '--accept root-keys'];
   // A KMS that simulates its own machine has no compose file, so there is no code that a verdict could expect.
-  const options = simulated ? SIMULATOR : [...usual, PLATFORM_NEEDS[machine?.tee_variant ?? ''] ?? ''];
+  const options = simulated
+    ? [...SIMULATOR, '--accept simulated,root-keys,any-application,any-os-image']
+    : [...usual, PLATFORM_NEEDS[machine?.tee_variant ?? ''] ?? ''];
   showWords('verify-command', ['dstack verify bootstrap.json', ...options]);
   element('on-hardware').hidden = simulated;
   element('on-simulator').hidden = !simulated;
