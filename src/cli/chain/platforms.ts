@@ -10,10 +10,7 @@ export function* unwrittenPlatformRules(folder: string, { appId, composeHash = [
   const published = [expected.appId ?? [], expected.composeHashes ?? []].flat().map(plainHex);
   const given = [appId ?? [], composeHash].flat().map(plainHex);
   if (!given.some((value) => published.includes(value))) return;
-  const rules = platformRulesIn(expected);
-  const platforms = allowedPlatforms(rules);
+  const platforms = allowedPlatforms(platformRulesIn(expected));
   if (platforms !== null)
-    yield `${EXPECT} names ${platforms.join(', ')}, but this command neither writes nor compares platforms, so others may get the keys too: close their gates in the KMS (see "Platforms" in docs/guides/on-chain-policy.md)`;
-  if (rules.gcpProjects !== null)
-    yield `${EXPECT} names Google Cloud projects, but a contract cannot, so any customer's machine may get the keys: list them in core.gcp_projects of the KMS`;
+    yield `${EXPECT} names ${platforms.join(', ')}, but this command neither writes nor compares platforms, so machines on every platform that the KMS serves get the keys (see "Platforms" in docs/guides/on-chain-policy.md)`;
 }

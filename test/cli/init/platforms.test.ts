@@ -84,6 +84,6 @@ it('has `dstack chain` say what it leaves out of the contract of this applicatio
   const { appId, composeHashes } = p.expected();
   await p.initWith('gcp_projects = [12]');
   for (const options of [{ appId: `0x${appId}` }, { composeHash: [`0x${composeHashes?.[0]}`] }] as const)
-    expect([...unwrittenPlatformRules(p.folder, options)]).toEqual(saying('names gcp-tdx', 'core.gcp_projects'));
+    expect([...unwrittenPlatformRules(p.folder, options)]).toEqual(saying('names gcp-tdx'));
   expect([...unwrittenPlatformRules(p.folder, { appId: `0x${'00'.repeat(20)}` })]).toEqual([]);
 });
