@@ -33,7 +33,7 @@ import {
   useFixture,
 } from '../../support/cli/collateral-fixture.js';
 import { document, MADE_AT_MS, root as nitroRoot } from '../../support/attestation/mini-nitro.js';
-import { oneCheckOfCommand } from '../../support/verifier/one-check.js';
+import { ONE_CHECK, oneCheckOfCommand } from '../../support/verifier/one-check.js';
 
 useFixture();
 
@@ -314,6 +314,7 @@ describe('dstack on the command line', () => {
     const service = await pccs(await machine.collateral.getCollateral(WANTED));
     const args = [
       'verify',
+      ...ONE_CHECK,
       file('tdx.bin', encodeAttestation(await machine.attest(new Uint8Array(64)))),
       '--root',
       file('machine.der', machine.root),

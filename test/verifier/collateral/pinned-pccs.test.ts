@@ -20,6 +20,7 @@ import { temporaryFolder } from '../../support/images/small-image.js';
 import { NOW, pki, signedCollateral, WANTED } from '../../support/signed-collateral.js';
 import { behindProxy } from '../../support/tinyproxy.js';
 import { requireProgram } from '../../support/require-program.js';
+import { ONE_CHECK } from '../../support/verifier/one-check.js';
 
 vi.setConfig({ testTimeout: 60_000 });
 beforeEach((context) => requireProgram(context, 'openssl'));
@@ -91,7 +92,7 @@ it('commands reach a pinned PCCS through a proxy', async (context) => {
     return join(directory, name);
   };
   const evidence = [file('quote', withoutChain(host.quote)), '--root', file('root', pki.root)];
-  const verified = await dstack(['verify', ...evidence, '--pccs', pinned, '--json']);
+  const verified = await dstack(['verify', ...evidence, ...ONE_CHECK, '--pccs', pinned, '--json']);
   expect(JSON.parse(verified.stdout.toString())).toMatchObject({ accepted: true });
   const trust = {
     insecure_allow_external_trust_anchors: true,
