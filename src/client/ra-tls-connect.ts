@@ -83,7 +83,10 @@ function connectionError(host: string, port: number, cause: unknown): KmsClientE
   const code = isError(cause) && 'code' in cause && typeof cause.code === 'string' ? cause.code : '';
   const refused = /CERT|UNABLE_TO_|INVALID_CA|PATH_LENGTH|HOSTNAME_MISMATCH|INVALID_PURPOSE|CRL/.test(code);
   const failure = `cannot connect to ${host}:${port}`;
-  if (/WRONG_VERSION_NUMBER|PACKET_LENGTH_TOO_LONG/.test(code))
-    return new KmsClientError('KMS_UNREACHABLE', `${failure}: it speaks no TLS, like a KMS that waits in Onboard mode`);
+  if (/WRONG_VERSION_NUMBER|PACKET_LENGTH_TOO_LONG/.test(code)) {
+    // The cause keeps OpenSSL's code, but not its text, which names only a line of its source.
+    const worded = Object.assign(new Error('it speaks no TLS, like a KMS that waits in Onboard mode'), { code });
+    return new KmsClientError('KMS_UNREACHABLE', `${failure}: ${worded.message}`, { cause: worded });
+  }
   return new KmsClientError(refused ? 'KMS_NOT_TRUSTED' : 'KMS_UNREACHABLE', failure, { cause });
 }
