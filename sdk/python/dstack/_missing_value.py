@@ -2,23 +2,24 @@
 
 import re
 from typing import Any, Dict
+from urllib.parse import unquote
 
 #: An epoch that was left out has this value. None cannot say that: a stored record also gives it for a lost value.
 CURRENT: Any = ...
 #: A name that was left out has this value. The signatures say ``str``, so that a type checker refuses None.
 UNNAMED: Any = None
 
-#: An f-string makes these texts of None, and of an object without a text. A word beside @ is part of an email address.
-_FORMATTED = re.compile(r"(?<![^\W_])(?<!@)None(?![^\W_]|@)| at 0x(?=[0-9a-fA-F]+>)")
+#: An f-string and JSON make these texts of a missing value. A word beside @ is part of an email address.
+_FORMATTED = re.compile(r"(?<![^\W_])(?<!@)(None|null|nan|NaN)(?![^\W_]|@)| at 0x(?=[0-9a-fA-F]+>)|<built-in ")
 
 
 def check_key_name(parameter: str, name: object) -> None:
     """No message has another part of the name, which may be a person's."""
     if not isinstance(name, str):
         raise TypeError(f"get_key got no {parameter}. It must be str, since all calls without one would share a key")
-    found = _FORMATTED.search(name)
+    found = _FORMATTED.search(name) or _FORMATTED.search(unquote(name))
     if found:
-        part = 'the part "None"' if found[0] == "None" else "the address of an object"
+        part = f'the part "{found[1]}"' if found[1] else "the address of an object"
         raise ValueError(
             f"get_key got a {parameter} with {part}, so all calls that lack this value could share a key. "
             f"Check the value before you put it into the {parameter}"

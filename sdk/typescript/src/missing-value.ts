@@ -1,14 +1,15 @@
 // A missing value must select no secret (docs/reference/sdk-secrets.md). The KMS client uses this too.
+import { unescape } from 'node:querystring';
 import { folded, onTheWire, type Refuse, typeError } from './options.js';
 
 /** A template makes these texts of a value that is missing. A word beside `@` is part of an email address. */
-const FORMATTED = /(?<![\p{L}\p{N}@])(?:undefined|null|NaN)(?![\p{L}\p{N}@])|\[object \w+\]/u;
+const FORMATTED = /(?<![\p{L}\p{N}@])(?:undefined|null|NaN|Invalid Date)(?![\p{L}\p{N}@])|\[object \w+\]/u;
 
 /** No message has another part of the name, which may be a person's. */
 export function checkKeyName(parameter: string, name: unknown, refuse: Refuse = typeError): void {
   if (typeof name !== 'string')
     throw refuse(`getKey got no ${parameter}. It must be a string, since all calls without one would share a key`);
-  const word = FORMATTED.exec(name)?.[0];
+  const word = (FORMATTED.exec(name) ?? FORMATTED.exec(unescape(name)))?.[0];
   if (word === undefined) return;
   throw refuse(
     `getKey got a ${parameter} with the part "${word}", so all calls that lack this value would share a key. ` +
