@@ -67,6 +67,8 @@ export async function report(
       ...(path === options.safe ? fileLines(safe) : ['# No file was written.']),
       ...castScript(transactions, chainId),
       ...(action === 'check' || !isDone ? [] : ['# Nothing is left to send.']),
+      // A pipe has the status of the shell that runs this script.
+      ...(action !== 'check' && hasFailed ? ['', 'false # The dstack command has failed: see above.'] : []),
     ],
     json: {
       ok,

@@ -1,3 +1,4 @@
+import { spawnSync } from 'node:child_process';
 import { readFileSync, rmSync, writeFileSync } from 'node:fs';
 import { describe, expect, it, onTestFinished, vi } from 'vitest';
 import { contractFunction, type Hex, keccak, ZERO_HASH } from '../../../src/kms/policy/chain/abi.js';
@@ -105,6 +106,7 @@ describe.each(['old', 'epochs'] as const)('%s contracts', (generation) => {
       new RegExp(`failed .*${filled(2)} was never listed[^]*allows +compose hash ${COMPOSE}`),
     );
     expect(filesOnDisk()).toEqual([]);
+    expect(spawnSync('sh', { input: `cast() { :; }\n${mistake.output}` }).status, 'a pipe into a shell').toBe(1);
     expect(await run('revoke', IMAGE)).toMatchObject({ status: 1, output: expect.stringContaining('no entry of') });
     await complete('revoke', { appId: APP_ID, composeHash: [COMPOSE], device: [DEVICE], anyDevice: true });
     expect(await run('revoke', { appId: APP_ID, device: [DEVICE] })).toMatchObject({ status: 1 });
