@@ -20,10 +20,11 @@ import (
 const maxBytes = 2 << 20
 
 type verdict struct {
-	Accepted  bool   `json:"accepted"`
-	Undecided bool   `json:"undecided"`
-	Code      string `json:"code"`
-	Summary   string `json:"summary"`
+	Accepted  bool     `json:"accepted"`
+	Undecided bool     `json:"undecided"`
+	Code      string   `json:"code"`
+	Summary   string   `json:"summary"`
+	NextSteps []string `json:"next_steps"`
 	TLSKey    struct {
 		Pin string `json:"pin"`
 	} `json:"tls_key"`
@@ -144,6 +145,9 @@ func main() {
 	}
 	fmt.Println(result.Summary)
 	if !result.Accepted {
+		for _, step := range result.NextSteps {
+			log.Print(step)
+		}
 		os.Exit(1)
 	}
 	if result.TLSKey.Pin != "" {

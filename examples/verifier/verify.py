@@ -97,6 +97,8 @@ def main() -> None:
         sys.exit(f"no verdict: {error}")
     print(verdict["summary"])
     if verdict["accepted"] is not True:
+        for step in verdict.get("next_steps", []):
+            print(step, file=sys.stderr)
         sys.exit(1)
     if verdict.get("tls_key"):
         print("TLS key", verdict["tls_key"]["pin"])

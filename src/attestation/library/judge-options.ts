@@ -63,7 +63,7 @@ export function checkedOptions(given: JudgeOptions): JudgeOptions & { readonly i
 
 /** The parsed JSON of an expect file is taken too. Its keys are checked where its values are. */
 export function checkedExpected(expected: Expected): Expected {
-  assertRecord(expected as unknown, 'expected');
+  assertRecord(expected as unknown, "expected, such as the parsed expect.json of the application's owner,");
   return 'version' in expected ? parseExpectFile(expected, 'expected') : withInherited(expected, EXPECTED_KEYS);
 }
 

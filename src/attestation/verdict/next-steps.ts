@@ -4,7 +4,9 @@ import { isAdvisory, isStatus } from './accepted-names.js';
 import { checkOf, isEnclave, isSevSnp } from './check.js';
 import type { Unmet } from './demands.js';
 import type { InputNames, Need } from './input-names.js';
-import type { Check } from './verdict.js';
+import type { Check, CheckName } from './verdict.js';
+
+const FIRMWARE: readonly CheckName[] = ['tcb-status', 'advisories'];
 
 interface Given {
   readonly inputs: InputNames;
@@ -34,7 +36,9 @@ export function nextSteps(
     ...(isSevSnp(checks) ? [] : firmware),
     ...unmet.flatMap(({ need, waiver }) => (need ? [] : (waiver ?? []))),
   ];
-  if (risks.length === 0) return steps;
+  // No accepted risk would get past a check that has failed.
+  if (risks.length === 0 || checks.some(({ name, refusal }) => refusal !== null && !FIRMWARE.includes(name)))
+    return steps;
   return [...steps, `To take ${risks.length === 1 ? 'this risk' : 'these risks'}, give ${inputs.accept(risks)}.`];
 }
 
@@ -56,7 +60,7 @@ function stepFor(need: Need, checks: readonly Check[], inputs: InputNames): stri
     case 'KMS root':
       return `Unless the owner's expect.json lists it, get the root of the KMS (ca_pubkey) from the owner, and give ${inputs['KMS root']}.`;
     case 'minimum':
-      return `Write the oldest firmware that you accept into a list, and give ${inputs.minimum}.`;
+      return `Write the oldest firmware that you accept into a list, as docs/guides/sev-snp.md shows, and give ${inputs.minimum}.`;
     case 'revocation list':
       return `Try again when AMD's key service can be asked, or get AMD's revocation list and give ${inputs['revocation list']}.`;
   }
@@ -64,8 +68,7 @@ function stepFor(need: Need, checks: readonly Check[], inputs: InputNames): stri
 
 /** The status and the advisories, if either is refused. */
 function refusedFirmware(checks: readonly Check[]): readonly string[] {
-  return (['tcb-status', 'advisories'] as const)
-    .map((name) => checkOf(checks, name))
+  return FIRMWARE.map((name) => checkOf(checks, name))
     .flatMap(({ refusal, value }) => (refusal === null ? [] : [value].flat().map(String)))
     .filter((name) => isStatus(name) || isAdvisory(name));
 }

@@ -64,3 +64,10 @@ it('for an old expect file that names no KMS, and no step repeats the root', asy
   ]);
   expect((await verify(machine, machine.url, { expect: path })).lines.join()).not.toContain(rootOf(0));
 });
+
+it('offers no risk to accept where a check has failed', async () => {
+  const machine = await startMachine('tdx');
+  const other = { compose: machine.composeFile, osImage: ['00'.repeat(32)], accept: [], json: true };
+  const { lines } = await verify(machine, machine.url, other);
+  expect(JSON.parse(lines.join(''))).toMatchObject({ accepted: false, nextSteps: [] });
+});
