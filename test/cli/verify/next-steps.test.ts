@@ -67,7 +67,7 @@ it('for an old expect file that names no KMS, and no step repeats the root', asy
 
 it('offers no risk to accept where a check has failed', async () => {
   const machine = await startMachine('tdx');
-  const other = { compose: machine.composeFile, osImage: ['00'.repeat(32)], accept: [], json: true };
+  const other = { compose: machine.composeFile, osImage: '00'.repeat(32), accept: [], json: true };
   const { lines } = await verify(machine, machine.url, other);
   expect(JSON.parse(lines.join(''))).toMatchObject({ accepted: false, nextSteps: [] });
 });
