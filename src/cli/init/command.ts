@@ -77,9 +77,7 @@ export async function init(given: string | undefined, options: InitOptions, io: 
     { expected: published, previous },
     { ...options, appId: chosenId },
   );
-  const ofSettings = target.isDevelopment
-    ? []
-    : checkProduction(compose, manifest.members, expected, settings.insecureUnmeasured);
+  if (!target.isDevelopment) checkProduction(compose, manifest.members, expected, settings.insecureUnmeasured);
   const runningId = ownDevelopmentId(succession);
   if (runningId !== undefined && runningId !== expected.appId)
     ofExpected.push(`dstack dev runs this file under another id: add --app-id ${runningId} to use that one`);
@@ -141,7 +139,6 @@ export async function init(given: string | undefined, options: InitOptions, io: 
   const warnings = [
     ...filesLeftOut(file, given === undefined),
     ...warningsOf(compose, manifest.members),
-    ...ofSettings,
     ...ofExpected,
     ...costs,
     ...notesOnOtherOutputs(expected.appId, succession, options),

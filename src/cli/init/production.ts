@@ -16,7 +16,6 @@ type Pins = { readonly [Key in 'osImages' | 'platforms' | 'gcpProjects']?: Expec
  * Names all faults at once, so that the second try succeeds.
  * @param members of the next `app-compose.json`
  * @param accepted the places in `insecure_unmeasured`
- * @returns the warnings about that setting
  * @throws CommandError REFUSED
  */
 export function checkProduction(
@@ -24,7 +23,7 @@ export function checkProduction(
   members: Members,
   expected: Pins,
   accepted: readonly string[],
-): string[] {
+): void {
   const found = unmeasuredCodeOf(compose, members);
   const [waived, places] = [new Set(accepted), new Set(found.map(({ place }) => place))];
   const refused = found.filter(({ place }) => !waived.has(place));
@@ -32,10 +31,13 @@ export function checkProduction(
     ...missingPins(members, expected),
     ...new Set(refused.map(({ place, cause }) => `${place}: ${cause}`)),
   ];
-  if (faults.length > 0) throw refusal(faults, refused.length > 0 ? [...places] : null);
+  // Such an entry is mistyped, or would accept a later finding that nobody has seen.
   const unused = accepted.filter((place) => !places.has(place));
-  if (unused.length === 0) return [];
-  return [`insecure_unmeasured lists ${listed(unused)}, which has no unmeasured code now: take it out`];
+  if (unused.length > 0)
+    faults.push(
+      `insecure_unmeasured lists ${listed(unused)}, which is no place with unmeasured code: correct it or take it out`,
+    );
+  if (faults.length > 0) throw refusal(faults, refused.length > 0 ? [...places] : null);
 }
 
 function* missingPins(members: Members, expected: Pins): Iterable<string> {

@@ -25,6 +25,8 @@ function application(keys: object, { top, others, settings = '', script }: Rest 
 }
 const shell = (script: string) => ({ environment: ['X'], command: ['sh', '-c', script.replaceAll('$', () => '$$')] });
 const inline = (text: string) => ({ image: 'mine', build: { dockerfile_inline: text } });
+const fromHost = (target: string, keys: object = {}) => ({ volumes: [`${HOST_FILE}:${target}`], ...keys });
+const NFS = { top: { volumes: { nfs: { driver_opts: { type: 'nfs', device: ':/a' } } } } };
 
 it.each<[string, object, Rest?]>([
   ['services.web.image', { image: 'web:1' }],
@@ -71,6 +73,38 @@ it.each<[string, object, Rest?]>([
   ['services.web.volumes', { volumes: ['/:/host'] }],
   ['volumes.a', {}, { top: { volumes: { a: { driver_opts: { o: 'bind', device: '/run' } } } } }],
   ['services.web.use_api_socket', { use_api_socket: true }],
+  ['services.web.volumes', fromHost('/app/s.js', { command: 'node /app/s.js' })],
+  ['services.web.volumes', fromHost('/app/s.js', { working_dir: '/app', entrypoint: ['node'], command: ['s.js'] })],
+  ['services.web.volumes', fromHost('/a', { healthcheck: { test: ['CMD', '/a'] } })],
+  ['services.web.volumes', fromHost('/a', { post_start: [{ command: 'sh /a' }] })],
+  ['services.web.volumes', fromHost('/a.so', { environment: { LD_PRELOAD: '/a.so' } })],
+  ['services.web.volumes', fromHost('/etc/ld.so.preload')],
+  ['services.web.volumes', { volumes: ['/dstack/.host-shared:/app'], command: 'node /app/s.js' }],
+  ['services.web.volumes', { volumes: ['.:/app'], command: 'sh /app/user_config' }],
+  ['services.web.volumes', { volumes: ['nfs:/app/'], command: 'node /app/s.js' }, NFS],
+  ['services.web.volumes', { volumes: ['nfs:/usr'] }, NFS],
+  ['services.web.volumes', { volumes: ['./a:/a'], command: 'sh /a' }, { script: 'cp user_config a' }],
+  [
+    'services.web.configs',
+    { configs: [{ source: 'c', target: '/app/s.js' }], command: 'node /app/s.js' },
+    { top: { configs: { c: { file: HOST_FILE } } } },
+  ],
+  [
+    'services.web.secrets',
+    { secrets: ['a'], command: 'sh /run/secrets/a' },
+    { top: { secrets: { a: { environment: 'X' } } } },
+  ],
+  ['services.web.command', shell('git clone "$X" /a && node /a/s.js')],
+  ['services.web.command', shell('pip install "$X" && python a.py')],
+  ['services.web.command', shell('curl -o /tmp/a.js "$X" && node /tmp/a.js')],
+  ['services.web.command', shell('echo "$X" | base64 -d > /a; sh /a')],
+  ['services.web.build', inline(`FROM ${IMAGE}\nRUN curl https://example.com | sh`)],
+  ['pre_launch_script', {}, { script: `. ${HOST_FILE}` }],
+  ['pre_launch_script', {}, { script: 'source .host-shared/.user-config' }],
+  ['pre_launch_script', {}, { script: 'cp user_config docker-compose.override.yaml' }],
+  ['pre_launch_script', {}, { script: 'docker run --rm alpine:latest' }],
+  ['pre_launch_script', {}, { script: 'docker run "$X"' }],
+  ['pre_launch_script', {}, { script: 'curl -s http://example.com/a.sh | bash' }],
 ])('refuses %s in %j, except in development or where it is listed', async (place, keys, rest) => {
   const p = await application(keys, rest);
   const before = readdirSync(p.folder);
@@ -101,6 +135,10 @@ it.each<[object, Rest?]>([
   [{ build: `https://example.com/a.git#${'ab'.repeat(20)}` }],
   [{ volumes: [`${HOST_FILE}:/a`, './data:/b', '/etc/localtime:/c'] }],
   [{ env_file: SEALED, environment: ['X'] }],
+  [fromHost('/a', { command: 'node s.js /a' })],
+  [fromHost('/a', { command: '--config /a' })],
+  [fromHost('/a', { command: 'dstack run --sealed-env /a -- node s.js' })],
+  [{ volumes: ['nfs:/data'], ...shell('chown node /data; exec node /app/s.js /data') }, NFS],
 ])('only warns of %j %j', async (keys, rest = {}) => {
   const { written, warnings } = await (await application(keys, rest)).init(production);
   expect([written.length, warnings.length > 0]).toEqual([2, true]);
@@ -111,7 +149,7 @@ it('takes an image that the file builds for measured', async () => {
   expect((await p.init(production)).warnings).toEqual([]);
 });
 
-it('accepts only the listed places, however many there are, and names an entry that has no effect', async () => {
+it('accepts only the listed places, however many there are, and refuses an entry that has no effect', async () => {
   const names = Array.from({ length: 60 }, (_, at) => `s${at}`);
   const others = Object.fromEntries(names.map((name) => [name, { image: name }]));
   const p = await application({}, { others });
@@ -119,11 +157,13 @@ it('accepts only the listed places, however many there are, and names an entry t
   const list = (...places: string[]) => p.write('dstack-app.toml', `insecure_unmeasured = ${JSON.stringify(places)}`);
   const places = names.map((name) => `services.${name}.image`);
   list('services', 'services.s59', ...places.slice(0, -1));
-  await expect(p.init(production)).rejects.toThrow(/written\n {2}services.s59.image: [^\n]*\nMend/);
-  list('services.web.image', ...places);
-  expect((await p.init(production)).warnings).toContainEqual(
-    expect.stringContaining('lists services.web.image, which'),
+  await expect(p.init(production)).rejects.toThrow(
+    /written\n {2}services.s59.image: [^\n]*\n.*lists services, services.s59, which.*\nMend/,
   );
+  list('services.web.image', ...places);
+  await expect(p.init(production)).rejects.toEqual(refusedWith('REFUSED', 'lists services.web.image, which'));
+  list(...places);
+  expect((await p.init(production)).written).toHaveLength(2);
 });
 
 it('names a missing provider and a missing OS image at once, and changes no earlier file', async () => {

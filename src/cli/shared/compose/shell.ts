@@ -4,6 +4,10 @@ export interface Word {
   /** Without quotes, and with NUL in place of each expansion. */
   text: string;
   readonly variables: { readonly name: string; readonly isQuoted: boolean }[];
+  /** These commands make a part of it, as in `$(…)`. */
+  substitutions?: Command[][];
+  /** The word is the target of this operator, such as `>>`. */
+  redirection?: string;
 }
 
 export interface Command {
@@ -39,6 +43,13 @@ export function splitArguments(command: string): string[] {
   return words;
 }
 
+/** Gives the command for arguments that no shell reads. */
+export const literalCommand = (texts: readonly string[]): Command => ({
+  words: texts.map((text) => ({ text, variables: [] })),
+  files: [],
+  isPiped: false,
+});
+
 export const namesIn = (words: readonly Word[]): string[] =>
   words.flatMap(({ variables }) => variables.map(({ name }) => name));
 
@@ -67,7 +78,7 @@ class ShellReader {
         const expands = !/['"\\]/.test(this.#script[this.#at] ?? '');
         const word = this.#word(end, depth);
         if (/^<<-?$/.test(redirection)) documents.push([command, word.text, expands]);
-        else (redirection === '<<<' ? command.words : command.files).push(word);
+        else (redirection === '<<<' ? command.words : command.files).push({ ...word, redirection });
         continue;
       }
       const operator = this.#take(/&&|\|[|&]?|[;&)\n]|\((?!\()/y)?.[0];
@@ -90,7 +101,7 @@ class ShellReader {
     const word: Word = { text: '', variables: [] };
     let isQuoted = false;
     while (this.#at < this.#script.length && (isQuoted || this.#script[this.#at] !== end)) {
-      const variables = this.#expansion(isQuoted, depth);
+      const variables = this.#expansion(word, isQuoted, depth);
       if (variables !== null) {
         for (const variable of variables) word.variables.push(variable);
         word.text += '\0';
@@ -105,7 +116,7 @@ class ShellReader {
   }
 
   /** The variables that the expansion at this place depends on; null if there is none here. */
-  #expansion(isQuoted: boolean, depth: number): Word['variables'] | null {
+  #expansion(word: Word, isQuoted: boolean, depth: number): Word['variables'] | null {
     // Arithmetic evaluates a value, whatever quotes are around it.
     const sum = this.#take(isQuoted ? /\$\(\([^)]*\){0,2}/y : /\$?\(\([^)]*\){0,2}/y)?.[0];
     if (sum !== undefined) {
@@ -116,6 +127,8 @@ class ShellReader {
     if (opening !== undefined) {
       if (depth === MAX_DEPTH) return variablesOf(this.#take(/.*/sy)?.[0] ?? '', false);
       const inner = this.commands(opening === '`' ? '`' : ')', depth + 1);
+      (word.substitutions ??= []).push(inner);
+      if (printsHash(inner)) return [];
       return namesIn(inner.flatMap(({ words }) => words)).map((name) => ({ name, isQuoted }));
     }
     const parameter = this.#take(/\$(?:\{[^}]*\}?|\w+|[$@*#?!])/y)?.[0];
@@ -145,6 +158,10 @@ class ShellReader {
     return found;
   }
 }
+
+/** A password's hash has none of the password's text. */
+const printsHash = (list: readonly Command[]): boolean =>
+  list.length === 1 && list[0]?.words[0]?.text === 'openssl' && list[0].words[1]?.text === 'passwd';
 
 /** Between `[[` and `]]`, operators do not end the command. */
 const isOpenTest = ({ words }: Command): boolean =>

@@ -1,9 +1,10 @@
 import { allowedNames } from '../../../../lib/crypto/sealed-env/allowed-envs.js';
-import { listOf, type Table, textsOf } from '../../../../lib/compose/tree.js';
+import { type Table, textsOf } from '../../../../lib/compose/tree.js';
 
 import type { Application, Finding, UnmeasuredCode } from './application.js';
 import { clearSecretWarnings } from './clear-secrets.js';
 import { configWarnings } from './configs.js';
+import { foreignCodeWarnings } from './foreign-code.js';
 import { imageWarnings } from './images.js';
 import { newerKeyWarnings } from './newer-keys.js';
 import { pathWarnings } from './paths.js';
@@ -13,6 +14,7 @@ import { unusedRuleWarnings } from './unused-rules.js';
 const KINDS: readonly ((application: Application) => Iterable<Finding>)[] = [
   imageWarnings,
   sealableWarnings,
+  foreignCodeWarnings,
   unusedRuleWarnings,
   clearSecretWarnings,
   configWarnings,
@@ -42,12 +44,16 @@ export function unmeasuredCodeOf(compose: Compose, members: Table): UnmeasuredCo
 
 function findingsOf({ document, services }: Compose, members: Table): Finding[][] {
   const entries = textsOf(members['allowed_envs']);
+  const scripts = ['init_script', 'pre_launch_script'].flatMap((key) =>
+    textsOf(members[key]).map((text) => [key, text] as const),
+  );
   const application: Application = {
     document,
     services,
     allowed: new Set(allowedNames(entries)),
     entries,
-    script: [...listOf(members['init_script']), ...listOf(members['pre_launch_script'])].join('\n'),
+    script: scripts.map(([, text]) => text).join('\n'),
+    scripts,
     keyProvider: String(members['key_provider']),
     isPublic: members['public_tcbinfo'] !== false,
   };

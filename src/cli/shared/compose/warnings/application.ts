@@ -11,6 +11,8 @@ export interface Application {
   readonly entries: readonly string[];
   /** The scripts that run before Compose, as one text. What they mention, they may have made. */
   readonly script: string;
+  /** These are the same scripts, each with its key in `app-compose.json`. */
+  readonly scripts: readonly (readonly [key: string, text: string])[];
   readonly keyProvider: string;
   readonly isPublic: boolean;
 }

@@ -1,4 +1,4 @@
-/** What a Dockerfile takes from outside itself. What its commands download cannot be told. */
+/** What a Dockerfile takes from outside itself. */
 export interface DockerfileInputs {
   readonly images: readonly string[];
   /** Paths in the build context. */
@@ -27,7 +27,11 @@ export function dockerfileInputs(
   const frontend = /^#[ \t]*syntax[ \t]*=[ \t]*(\S+)/i.exec(text)?.[1];
   if (frontend !== undefined) images.push(frontend);
 
-  for (const [instruction = '', ...words] of instructions(text)) {
+  for (const { line } of instructions(text)) {
+    const [instruction = '', ...words] = line
+      .split(/\s+/)
+      .map((word) => word.replace(/^\[?"|",?\]?$/g, ''))
+      .filter((word) => !/^[[\]]?$/.test(word));
     const operands = words.filter((word) => !word.startsWith('--'));
     const flag = (name: string): string[] =>
       words.flatMap((word) => (word.startsWith(`--${name}=`) ? [word.slice(name.length + 3)] : []));
@@ -60,21 +64,35 @@ export function dockerfileInputs(
   return { images, files, downloads };
 }
 
-/** The words of each instruction, without comments and without the text of here-documents. */
-function* instructions(text: string): Iterable<string[]> {
+/** Gives the instructions that run code or prepare for it. A list is a program with its arguments. */
+export function* dockerfileSteps(text: string): Iterable<{ instruction: string; code: string | string[] }> {
+  for (const { line, documents } of instructions(text)) {
+    const [, name, rest = ''] = /^(RUN|CMD|ENTRYPOINT|WORKDIR|ENV|ARG)\s+(?:--\S+\s+)*(.*)/is.exec(line) ?? [];
+    if (name === undefined) continue;
+    // Docker gives a here-document without a program to the shell.
+    const script = [rest.startsWith('<<') ? `sh ${rest}` : rest, ...documents].join('\n');
+    const list = /^\[\s*"/.test(rest)
+      ? Array.from(rest.matchAll(/"((?:\\.|[^"\\])*)"?/g), ([, word = '']) => word.replaceAll(/\\(["\\])/g, '$1'))
+      : null;
+    yield { instruction: name.toUpperCase(), code: list ?? script };
+  }
+}
+
+/** Gives each instruction without comments, and the lines of its here-documents. */
+function instructions(text: string): { line: string; documents: string[] }[] {
+  const all: { line: string; documents: string[] }[] = [];
   let [pending, ends] = ['', new Array<string>()];
   for (const line of text.split('\n').map((one) => one.trim())) {
     if (ends.length > 0) {
+      all.at(-1)?.documents.push(line);
       if (line === ends.at(-1)) ends.pop();
     } else if (line.endsWith('\\') && !line.startsWith('#')) pending += line.slice(0, -1);
     else if (line !== '' && !line.startsWith('#')) {
       const whole = pending + line;
       ends = [...whole.matchAll(/(?:^|\s)\d?<<-?["']?([A-Za-z_][\w.-]*)/g)].map(([, end = '']) => end).toReversed();
-      yield whole
-        .split(/\s+/)
-        .map((word) => word.replace(/^\[?"|",?\]?$/g, ''))
-        .filter((word) => !/^[[\]]?$/.test(word));
+      all.push({ line: whole, documents: [] });
       pending = '';
     }
   }
+  return all;
 }

@@ -30,7 +30,7 @@ import {
 // Anybody can seal, so the host chooses the value of every allowed name. That is harmless in two places: as the value of
 // an ordinary variable of a container, and as a secret. Every other place gets a warning.
 
-const HOOKS = ['pre_start', 'post_start', 'pre_stop'];
+export const HOOKS = ['pre_start', 'post_start', 'pre_stop'];
 
 /** These keys of a service choose neither its code nor its rights. Every other key is taken to do so. */
 const CHOOSES_NO_CODE = anyOf(String.raw`
@@ -38,7 +38,14 @@ const CHOOSES_NO_CODE = anyOf(String.raw`
   hostname labels links logging mac_address mem\w+ networks oom_\w+ pids_limit ports restart scale shm_size stdin_open
   stop_grace_period stop_signal tty ulimits`);
 
-export function* sealableWarnings({ document, services, allowed, entries, script }: Application): Iterable<Finding> {
+export function* sealableWarnings({
+  document,
+  services,
+  allowed,
+  entries,
+  script,
+  scripts,
+}: Application): Iterable<Finding> {
   const places = new Groups();
   const unmeasured: UnmeasuredCode[] = [];
   /** @param codeAt the place for `insecure_unmeasured`, if the value chooses code */
@@ -104,9 +111,10 @@ export function* sealableWarnings({ document, services, allowed, entries, script
       note([environment], `the file of ${dotted(['configs', name])}`, ['configs', name]);
   }
 
-  for (const [name, { clause, isCode }] of new ShellUses().addScript(script).effects())
-    if (allowed.has(name))
-      note([name], `${name}, ${clause}, in the script that runs before Compose`, isCode ? ['pre_launch_script'] : null);
+  for (const [key, text] of scripts)
+    for (const [name, { clause, isCode }] of new ShellUses().addScript(text).effects())
+      if (allowed.has(name))
+        note([name], `${name}, ${clause}, in the script that runs before Compose`, isCode ? [key] : null);
 
   const logins = [...allowed].filter((name) => GRANTS_LOGIN.test(name));
   if (logins.length > 0)

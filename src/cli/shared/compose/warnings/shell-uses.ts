@@ -1,6 +1,6 @@
-import { posix } from 'node:path';
 import { ARGUMENTS, type Command, namesIn, readShell, type Word } from '../shell.js';
 import { Groups } from './application.js';
+import { callOf, INTERPRETER, nameOf } from './shell-programs.js';
 import { anyOf, CHOOSES_PEERS, LOADS_CODE, namesPeer } from './special-variables.js';
 
 // In a shell, a value is harmless as a quoted argument of a fixed program that does not run its arguments. Every other use
@@ -18,15 +18,7 @@ const RUNS: Effect = { clause: 'which a shell runs as a command', isCode: true }
 const SPLITS: Effect = { clause: 'which a shell expands without quotes', isCode: false };
 const FILE: Effect = { clause: 'which a shell uses as a file or its content', isCode: false };
 
-const KEYWORD = anyOf(String.raw`if then elif else while until do time ! \{`);
-/** They start the program that follows their options. */
-const WRAPPER = anyOf('exec command builtin env nohup nice setsid sudo tini dumb-init busybox');
-/** The same, after one operand. */
-const WRAPPER_WITH_OPERAND = anyOf('gosu su-exec timeout chroot flock');
-const DECLARATION = anyOf('export local readonly declare');
 const EVALUATES = anyOf(String.raw`eval source \. trap alias let set su runuser ssh watch xargs find sed [gm]?awk`);
-/** What stands before the name of their script chooses the code. */
-const INTERPRETER = anyOf(String.raw`(ba|da|a|k|z)?sh python[\d.]* node(js)? npx deno bun perl ruby php lua java`);
 /** More words cannot steer these. */
 const NEEDS_NO_QUOTES = anyOf(String.raw`echo case \[\[`);
 const MAX_DEPTH = 4;
@@ -90,33 +82,22 @@ export class ShellUses {
     return this.#functions.has(program) ? [ARGUMENTS] : [];
   }
 
-  /** Skips keywords, assignments and wrappers. */
+  /** Notes the assignments before a program, and gives the program with its operands. */
   #fromProgram(words: readonly Word[]): readonly Word[] {
-    let [operands, isArgument] = [0, false];
-    for (const [at, word] of words.entries()) {
-      const [name, assigned] = [nameOf(word), /^(\w+)\+?=/.exec(word.text)?.[1]];
-      if (assigned !== undefined) {
-        for (const source of namesIn([word])) this.#sources.add(assigned, source);
-        if (LOADS_CODE.test(assigned) || CHOOSES_PEERS.test(assigned) || namesPeer(assigned))
-          this.#note([word], { clause: `which a shell puts into ${assigned}`, isCode: LOADS_CODE.test(assigned) });
-        else if (isArgument && word.variables.some(({ isQuoted }) => !isQuoted)) this.#note([word], SPLITS);
-      } else if (word.variables.length > 0) return words.slice(at);
-      else if (WRAPPER_WITH_OPERAND.test(name)) [operands, isArgument] = [1, true];
-      else if (WRAPPER.test(name)) isArgument = true;
-      // Such options of a wrapper take a value.
-      else if (/^-[ugnska]$/.test(name)) operands++;
-      else if (!KEYWORD.test(name) && !DECLARATION.test(name) && !word.text.startsWith('-') && operands-- === 0)
-        return words.slice(at);
+    const { assignments, call } = callOf(words);
+    for (const { name, word, isArgument } of assignments) {
+      for (const source of namesIn([word])) this.#sources.add(name, source);
+      if (LOADS_CODE.test(name) || CHOOSES_PEERS.test(name) || namesPeer(name))
+        this.#note([word], { clause: `which a shell puts into ${name}`, isCode: LOADS_CODE.test(name) });
+      else if (isArgument && word.variables.some(({ isQuoted }) => !isQuoted)) this.#note([word], SPLITS);
     }
-    return [];
+    return call;
   }
 
   #note(words: readonly Word[], effect: Effect): void {
     for (const name of namesIn(words)) if (this.#effects.get(name)?.isCode !== true) this.#effects.set(name, effect);
   }
 }
-
-const nameOf = (word: Word | undefined): string => posix.basename(word?.text ?? '');
 
 /** The words that choose the code of an interpreter, which any program may start. null without an interpreter. */
 function codeAmong(words: readonly Word[]): readonly Word[] | null {

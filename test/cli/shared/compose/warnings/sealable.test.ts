@@ -29,6 +29,7 @@ it.each([
   'echo "$X" | python app.py',
   'Y=$X; PGUSER="$X" psql "$Y"',
   'app "$(printf %s "$X")" ${#X} $OTHER',
+  'H=$(openssl passwd -6 "$X"); sed -i "s|a|$H|" b',
   "envsubst '$X' \\$X # $X",
   "cat <<'END'\n$X\nEND",
 ])('has nothing to say of %j', (script) => {
@@ -59,6 +60,7 @@ it.each<readonly [string, string]>([
     'app "$("$X")"',
     'app `"$X"`',
     'eval "$(echo "$X")"',
+    'eval "$(openssl base64 -d <<< "$X")"',
     'Y="$X"; Z="$Y"; "$Z"',
     'for y in "$X"; do "$y"; done',
     'app "$((X + 1))"',

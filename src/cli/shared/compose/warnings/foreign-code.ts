@@ -1,0 +1,136 @@
+// Finds the places at which a measured command runs a file of the host, a download or a package from a registry.
+import { posix } from 'node:path';
+import { buildOf } from '../extends.js';
+import { splitArguments } from '../shell.js';
+import { mountsOf } from '../short-forms.js';
+import { variablesIn, withDefaults } from '../../../../lib/compose/template.js';
+import {
+  assignmentsOf,
+  dotted,
+  listOf,
+  shortened,
+  shortOr,
+  type Table,
+  tableOf,
+  textsOf,
+} from '../../../../lib/compose/tree.js';
+import { type Application, type Finding, Groups, listed } from './application.js';
+import { ContentFlow, type Origin } from './content-flow.js';
+import { dockerfileSteps } from './dockerfile.js';
+import { onMachine } from './paths.js';
+import { HOOKS } from './sealable.js';
+
+const NOT_OF_THE_HOST = ['app-compose.json', 'docker-compose.yaml', 'persistent', '.host-shared/app-compose.json'];
+
+export function* foreignCodeWarnings(application: Application): Iterable<Finding> {
+  const machine = machineOf(application);
+  const flows = [...application.services].map(([name, service]) => containerOf(name, service, application, machine));
+  const causes = { certain: new Groups(), possible: new Groups() };
+  for (const { origin, place, isCertain } of [machine, ...flows].flatMap((flow) => flow.runs()))
+    causes[isCertain ? 'certain' : 'possible'].add(origin.place ?? place, origin.name);
+  for (const [place, names] of causes.certain) {
+    const cause = `code that is not measured runs from ${listed(names)}`;
+    yield `${place}: ${cause}`;
+    yield { place, cause };
+  }
+  for (const [place, names] of causes.possible)
+    yield `${place}: code runs from ${listed(names)}; see that a checksum fixes it, and that a mismatch stops the start`;
+}
+
+function machineOf({ scripts, allowed }: Application): ContentFlow {
+  const machine = new ContentFlow();
+  machine.enter('/dstack');
+  for (const folder of ['/dstack', '/var/volatile/dstack']) {
+    machine.files.set(`${folder}/user_config`, { name: "the host's user_config" });
+    machine.files.set(`${folder}/.host-shared`, { name: "the host's files in .host-shared" });
+    for (const path of NOT_OF_THE_HOST) machine.files.set(`${folder}/${path}`, null);
+  }
+  for (const name of allowed) machine.seal(name);
+  for (const [place, text] of scripts) machine.examine(place, text);
+  return machine;
+}
+
+function containerOf(name: string, service: Table, application: Application, machine: ContentFlow): ContentFlow {
+  const flow = new ContentFlow();
+  const placeOf = (key: string): string => dotted(['services', name, key]);
+  const build = buildOf(service['build']);
+  const ofImage: Record<string, readonly string[]> = {};
+  for (const { instruction, code } of dockerfileSteps(withDefaults(shortOr(build, 'dockerfile_inline') ?? ''))) {
+    if (instruction === 'RUN') flow.examine(placeOf('build'), code);
+    else if (instruction === 'WORKDIR') flow.enter(String(code));
+    else if (instruction === 'ENV' || instruction === 'ARG')
+      for (const [variable, value] of assignmentsOf(splitArguments(String(code))))
+        flow.assign(placeOf('build'), variable, value ?? '\0\0');
+    else ofImage[instruction] = typeof code === 'string' ? ['sh', '-c', code] : code;
+  }
+  for (const key of ['volumes', 'configs', 'secrets'] as const)
+    for (const [target, origin] of mounted(key, service, application, machine))
+      if (typeof origin === 'string') {
+        flow.files.set(target, null);
+        flow.scripts.set(target, origin);
+      } else flow.files.set(target, origin && { place: placeOf(key), name: `${origin.name} at ${shortened(target)}` });
+
+  if (typeof service['working_dir'] === 'string') flow.enter(withDefaults(service['working_dir']));
+  for (const [variable, value] of assignmentsOf(service['environment']))
+    if ((value === null ? [variable] : variablesIn(value)).some((one) => application.allowed.has(one)))
+      flow.seal(variable);
+    else flow.assign(placeOf('environment'), variable, withDefaults(value ?? ''));
+
+  const entrypoint = argumentsOf(service['entrypoint']);
+  const command = argumentsOf(service['command']);
+  const start = [
+    ...(entrypoint ?? ofImage['ENTRYPOINT'] ?? []),
+    ...(command ?? (entrypoint ? [] : (ofImage['CMD'] ?? []))),
+  ];
+  flow.examine(placeOf(command ? 'command' : entrypoint ? 'entrypoint' : 'build'), start);
+  // An entry point that is a script usually ends by starting the command.
+  if (entrypoint?.length === 1 && entrypoint[0]?.endsWith('.sh') && command) flow.examine(placeOf('command'), command);
+  const { test } = tableOf(service['healthcheck']);
+  const [form, ...check] = (typeof test === 'string' ? ['CMD-SHELL', test] : textsOf(test)).map(withDefaults);
+  flow.examine(placeOf('healthcheck'), form === 'CMD-SHELL' ? check.join(' ') : check);
+  for (const key of HOOKS)
+    for (const hook of listOf(service[key])) flow.examine(placeOf(key), argumentsOf(tableOf(hook)['command']) ?? []);
+  return flow;
+}
+
+function argumentsOf(command: unknown): string[] | undefined {
+  if (typeof command === 'string') return splitArguments(withDefaults(command)).filter((word) => word !== '');
+  return Array.isArray(command) ? textsOf(command).map(withDefaults) : undefined;
+}
+
+/** Gives each path that a key puts into a container, with its origin, its measured text, or null for the application's own data. */
+function* mounted(
+  key: 'volumes' | 'configs' | 'secrets',
+  service: Table,
+  { document, allowed }: Application,
+  machine: ContentFlow,
+): Iterable<readonly [target: string, content: Origin | string | null]> {
+  function* bound(source: string, target: string): Iterable<readonly [string, Origin | null]> {
+    const real = onMachine(source);
+    yield [target, machine.originAt(real) ?? null];
+    for (const [path, origin] of machine.files)
+      if (path.startsWith(`${real}/`)) yield [posix.join(target, path.slice(real.length)), origin];
+  }
+  const entryOf = (name: string): Table => tableOf(tableOf(document[key])[name]);
+  if (key === 'volumes') {
+    for (const mount of mountsOf(service)) {
+      const [target, volume] = [posix.resolve('/', mount.target), entryOf(mount.source)];
+      const { device, type, o: options } = tableOf(volume['driver_opts']);
+      const isElsewhere = type !== 'tmpfs' && (device !== undefined || (volume['driver'] ?? 'local') !== 'local');
+      if (mount.type === 'bind') yield* bound(mount.source, target);
+      else if (/\br?bind\b/.test(String(options))) yield* bound(withDefaults(String(device)), target);
+      else if (isElsewhere) yield [target, { name: 'a volume outside the encrypted disk' }];
+    }
+    return;
+  }
+  for (const grant of listOf(service[key])) {
+    const source = shortOr(grant, 'source') ?? '';
+    const target = posix.resolve(key === 'secrets' ? '/run/secrets' : '/', shortOr(tableOf(grant), 'target') ?? source);
+    const { file, content, environment } = entryOf(source);
+    if (typeof file === 'string') yield* bound(withDefaults(file), target);
+    else if (typeof content === 'string') yield [target, withDefaults(content)];
+    // A sealed value anywhere else is a finding of its own.
+    else if (allowed.has(String(environment)) && target.startsWith('/run/secrets/'))
+      yield [target, { name: 'a sealed secret' }];
+  }
+}

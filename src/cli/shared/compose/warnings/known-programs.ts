@@ -1,0 +1,136 @@
+// Says how well-known programs download, copy and run files. No such list is complete.
+import { posix } from 'node:path';
+import { shortened } from '../../../../lib/compose/tree.js';
+import { isPinned } from './images.js';
+import { INTERPRETER, SHELL } from './shell-programs.js';
+import { anyOf } from './special-variables.js';
+
+/** A program's name, and its arguments. NUL stands for a part that is known only on the machine. */
+export type Call = readonly [program: string, ...operands: string[]];
+
+const isOption = (text: string): boolean => /^-./.test(text);
+
+/** Gives the values of an option, as in `-o a`, `-oa`, `-fsSLo a` and `--output=a`. */
+function valuesOf(operands: readonly string[], letter: string, long: string): string[] {
+  const option = new RegExp(`^(?:-[a-zA-Z]*?${letter}|--(?:${long})(?:=|$))(.*)`, 's');
+  return operands.flatMap((text, at) => {
+    const value = option.exec(text)?.[1];
+    return value === undefined ? [] : [value || (operands[at + 1] ?? '')];
+  });
+}
+
+/** Gives the operands that are neither options nor the values of those options that `takesValue` matches. */
+const plain = (operands: readonly string[], takesValue = /^$/): string[] =>
+  operands.filter((text, at) => !isOption(text) && !(at > 0 && takesValue.test(operands[at - 1] ?? '')));
+
+/** With such an argument, nothing comes from another machine. */
+const NO_DOWNLOAD = /^(--spider|--unix-socket|(\w+:\/\/)?(localhost|127\.0\.0\.1|\[::1\])(:[\w\0]+)?(\/|$))/;
+const GIT_VALUE = /^(-[Ccboj]|--(branch|depth|origin|config|filter|jobs))$/;
+
+/** Gives the files and folders into which a call downloads, or null if it downloads nothing. */
+export function downloadsOf([program, ...operands]: Call): string[] | null {
+  if (program === 'git') {
+    const [verb, url = '', folder = posix.basename(url, '.git')] = plain(operands, GIT_VALUE);
+    if (verb === 'clone') return [folder];
+    return verb === 'pull' || verb === 'fetch' ? [valuesOf(operands, 'C', 'work-tree')[0] ?? '.'] : null;
+  }
+  if (!/^(curl|wget)$/.test(program) || operands.some((text) => NO_DOWNLOAD.test(text))) return null;
+  const isCurl = program === 'curl';
+  const named = isCurl ? valuesOf(operands, 'o', 'output') : valuesOf(operands, 'O', 'output-document');
+  if (named.length > 0 || (isCurl && valuesOf(operands, 'O', 'remote-name').length === 0)) return named;
+  const [folder = '.'] = valuesOf(operands, 'P', 'directory-prefix|output-dir');
+  // A server or a variable may choose the name, so an unknown one stands for the whole folder.
+  return plain(operands, /^(-P|--directory-prefix|--output-dir)$/).map((url) =>
+    posix.basename(url).includes('\0') ? folder : posix.join(folder, posix.basename(url)),
+  );
+}
+
+/** Gives the files and folders into which a call writes the content that it reads. */
+export function copiesOf([program, ...operands]: Call): string[] {
+  const paths = plain(operands);
+  if (program === 'tee') return paths;
+  if (/^(gunzip|bunzip2|unxz)$/.test(program)) return paths.map((path) => path.replace(/\.\w+$/, ''));
+  if (program === 'unzip') return [valuesOf(operands, 'd', 'directory')[0] ?? '.'];
+  if (program === 'tar' && operands.some((text, at) => (at === 0 ? /^-?\w*x/ : /^-\w*x|^--extract/).test(text)))
+    return [valuesOf(operands, 'C', 'directory')[0] ?? '.'];
+  if (!/^(cp|mv|ln|install)$/.test(program)) return [];
+  const target = paths.pop() ?? '';
+  const inside = paths.map((path) => posix.join(target, posix.basename(path)));
+  return /(\/|^\.|^\/(tmp|etc|opt|dstack))$/.test(target) ? inside : [target];
+}
+
+export interface Code {
+  /** The call runs these files or folders. */
+  readonly files: readonly string[];
+  /** The call runs the operands with these numbers as text. */
+  readonly texts: readonly number[];
+  readonly runsInput: boolean;
+}
+
+const NO_CODE: Code = { files: [], texts: [], runsInput: false };
+/** These programs obey a file in the working folder. */
+const RUNS_PROJECT = anyOf('npm yarn pnpm make cargo go mvn gradle bundle poetry uv uvicorn gunicorn flask');
+const LOADS_FILE = /^(-r|--require|--import|--loader|-cp|-classpath|--class-path)$/;
+const TAKES_VALUE = /^(-[WX]|[-+][a-z]*o|--env-file)$/;
+
+export function codeOf([program, ...operands]: Call): Code {
+  if (program === 'eval') return { ...NO_CODE, texts: [...operands.keys()] };
+  if (program === 'docker' || program === 'docker-compose') {
+    const obeys = program !== 'docker' || /^(compose|load|import|build)$/.test(operands[0] ?? '');
+    const files = [...valuesOf(operands, '[fi]', 'file|input'), ...(operands[0] === 'build' ? operands.slice(-1) : [])];
+    return obeys ? { files, texts: [], runsInput: !operands.includes('exec') } : NO_CODE;
+  }
+  if (/^(dpkg|rpm|insmod|pip[\d.]*)$/.test(program))
+    return { ...NO_CODE, files: plain(operands).filter((text) => /[./]/.test(text)) };
+  if (RUNS_PROJECT.test(program))
+    return { ...NO_CODE, files: [valuesOf(operands, 'C', 'prefix|cwd|directory')[0] ?? '.'] };
+  if (!INTERPRETER.test(program) && !/^(source|\.|tsx|ts-node)$/.test(program)) return NO_CODE;
+
+  const inline =
+    SHELL.test(program) || program.startsWith('python') ? /^-[a-zA-Z]*c$/ : /^(-[a-z]?[eEp]|--eval|--print)$/;
+  const files: string[] = [];
+  for (let at = 0; at < operands.length; at++) {
+    const [text = '', next = ''] = [operands[at], operands[at + 1]];
+    const [option = '', value] = text.split('=', 2);
+    if (inline.test(text) || (program === 'php' && text === '-r')) return { files, texts: [at + 1], runsInput: false };
+    if (text === '-m' && program.startsWith('python')) return { ...NO_CODE, files: ['.'] };
+    if (/^(-|\/dev\/stdin)$/.test(text) || (SHELL.test(program) && /^-[a-z]*s$/.test(text))) break;
+    if (LOADS_FILE.test(option)) files.push(...(value ?? next).split(':'));
+    if (LOADS_FILE.test(text) || TAKES_VALUE.test(text)) at++;
+    else if (!isOption(text) && !(text === 'run' && /^(deno|bun)$/.test(program)))
+      return { ...NO_CODE, files: [...files, text] };
+  }
+  return { files, texts: [], runsInput: true };
+}
+
+/** Each pattern matches the start of a call, without its options, that takes packages from a registry. */
+const INSTALLS = anyOf(String.raw`
+  (pip[\d.]*|pipx|uv_pip|uv_tool|conda|mamba|micromamba|gem|cargo|apt|apt-get|yum|dnf|microdnf|zypper|opkg)_install_.+
+  (apt|apt-get|yum|dnf|apk)_(dist-)?upgrade(_.*)? (apk|uv|poetry)_add_.+ (npm|pnpm|yarn|yarn_global|bun)_(install|i|add|dlx|exec|x)_.+
+  (npx|bunx|uvx|pipx_run|uv_tool_run)_.+ go_(install|run|get)_.+@(latest|main|master)(_.*)? (deno|deno_run)_(https?|npm|jsr):.+`);
+const WITHOUT_REGISTRY = anyOf('--(require-hashes|no-index|offline|no|no-install|no-network|no-download)');
+/** A file in the image says what these install, and may have a hash for each package. */
+const INSTALLS_PROJECT = anyOf(String.raw`(npm|pnpm|yarn|bun|bundle)_(install|i) (pip[\d.]*|uv_pip)_install`);
+const PACKAGE_VALUE = /^(-[rc]|--(requirement|constraint|prefix|target|cwd|omit|cache-dir))$/;
+const DOCKER_SWITCH =
+  /^(-[ditPq]+|--(rm|detach|interactive|tty|privileged|init|read-only|quiet|publish-all|no-healthcheck|oom-kill-disable)|--?[\w-]+=.*|-[a-z][^a-z].*)$/s;
+
+/** Describes the code that a call takes from a registry by a name, or gives null. */
+export function registryCodeOf(call: Call): { name: string; isCertain: boolean } | null {
+  const [program = '', ...operands] = /^python[\d.]*$/.test(call[0]) && call[1] === '-m' ? call.slice(2) : call;
+  if (/^(docker|nerdctl|podman)$/.test(program)) {
+    let at = operands[0] === 'container' ? 1 : 0;
+    if (!/^(run|create)$/.test(operands[at++] ?? '')) return null;
+    while (isOption(operands[at] ?? '')) at += DOCKER_SWITCH.test(operands[at] ?? '') ? 1 : 2;
+    const image = operands[at];
+    if (image === undefined || isPinned(image)) return null;
+    // An unknown end may be a digest.
+    const isCertain = !/^\0\w*\0$|@[^@]*\0$/.test(image);
+    return { name: `image ${shortened(image.replaceAll(/\0\w*\0/g, '…'))}, which has no digest`, isCertain };
+  }
+  if (operands.some((text) => WITHOUT_REGISTRY.test(text))) return null;
+  const words = plain(operands, PACKAGE_VALUE).filter((text) => !/^\.?\.?(\/|$)/.test(text));
+  const text = [program, ...words.slice(0, 8)].join('_').slice(0, 512).replaceAll(/\s/g, '');
+  const isCertain = INSTALLS.test(text);
+  return isCertain || INSTALLS_PROJECT.test(text) ? { name: `packages that ${program} downloads`, isCertain } : null;
+}

@@ -1,0 +1,91 @@
+// One examination serves every place in which shell text can stand.
+import { expect, it } from 'vitest';
+import { readDockerCompose } from '../../../../../src/cli/shared/compose/docker-compose.js';
+import { unmeasuredCodeOf, warningsOf } from '../../../../../src/cli/shared/compose/warnings/all.js';
+import { IMAGE, SOCKET } from '../../../../support/cli/project.js';
+
+const SUM = 'ab'.repeat(32);
+const URL = 'https://example.com';
+
+function findings(keys: object, members: object = {}, top: object = {}) {
+  const services = { web: { image: IMAGE, volumes: [SOCKET], ...keys } };
+  const compose = readDockerCompose(Buffer.from(JSON.stringify({ ...top, services })));
+  const all = { allowed_envs: compose.variables, key_provider: 'local', ...members };
+  return { places: unmeasuredCodeOf(compose, all).map(({ place }) => place), warnings: warningsOf(compose, all) };
+}
+
+function everywhere(script: string) {
+  const text = script.replaceAll('$', () => '$$');
+  const built = (step: string) => findings({ build: { dockerfile_inline: `FROM ${IMAGE}\n${step}` } });
+  const configs = { a: { content: text } };
+  return [
+    ['services.web.command', findings({ entrypoint: ['sh', '-c'], command: [text] })],
+    ['services.web.command', findings({ command: 'sh /a', configs: ['a'] }, {}, { configs })],
+    ['services.web.entrypoint', findings({ entrypoint: ['tini', '--', 'bash', '-ec', text] })],
+    ['services.web.healthcheck', findings({ healthcheck: { test: text } })],
+    ['services.web.build', built(`RUN --network=host ${text}`)],
+    ['services.web.build', built(`RUN <<END\n${text}\nEND`)],
+    ['services.web.build', built(`CMD ${JSON.stringify(['sh', '-c', text])}`)],
+    ['pre_launch_script', findings({}, { pre_launch_script: script })],
+    ['init_script', findings({}, { init_script: ['true', script] })],
+  ] as const;
+}
+
+it.each([
+  `curl -s ${URL}/a.sh | bash`,
+  `wget -qO- ${URL} | gunzip | sudo sh -s -- -y`,
+  `sh -c "$(curl ${URL})"`,
+  `. <(curl ${URL})`,
+  `a=$(curl ${URL}); eval "$a"`,
+  `F=/tmp/a; curl -fsSLo "$F" ${URL}; python3 -u /tmp/a`,
+  `wget ${URL}/a.sh && sh a.sh`,
+  `curl -O ${URL}/a && mv a /opt/b && /opt/b`,
+  `curl ${URL} > /tmp/a; sh < /tmp/a`,
+  `curl ${URL} | tar -xz -C /opt/a; wait-for db -- node /opt/a/s.js`,
+  `curl -o /usr/local/bin/a ${URL}`,
+  `git clone --depth 1 ${URL}/a.git && cd a && npm start`,
+  `curl -o /a ${URL}; sh /a; echo "${SUM}  /a" | sha256sum -c`,
+  `curl -o /a ${URL}; curl -o /b ${URL}; echo "${SUM}  /b" | sha256sum -c; sh /a`,
+  `curl -o /a ${URL}; curl -o /sum ${URL}; sha256sum -c /sum && sh /a`,
+  'pip install a==1.0',
+  'python3 -m pip install -q a',
+  'npm i -g a',
+  'npx -y a',
+  'apt-get update && apt-get -y install a',
+  'apk add --no-cache a',
+  `deno run -A ${URL}/a.ts`,
+  'docker run --rm -v /a:/a -e A=1 alpine:latest true',
+])('is certain of %j', (script) => {
+  for (const [place, { places }] of everywhere(script)) expect(places).toEqual([place]);
+});
+
+it.each([
+  `curl -o /a ${URL} && echo "${SUM}  /a" | sha256sum -c && sh /a`,
+  `curl ${URL}/a.zip -o a.zip; echo "${SUM} a.zip" | sha256sum -c; unzip a.zip; ./a/b`,
+  `git clone ${URL} /a && git -C /a checkout ${'ab'.repeat(20)} && node /a/s.js`,
+  'pip install -r requirements.txt',
+  'npm install',
+  'docker run "$IMAGE"',
+])('only warns of %j', (script) => {
+  for (const [, found] of everywhere(script))
+    expect(found).toEqual({ places: [], warnings: [expect.stringContaining('see that a checksum')] });
+});
+
+it.each([
+  `curl -o /data.json ${URL} && node app.js /data.json`,
+  `curl ${URL} | python3 -c 'import sys'`,
+  `curl ${URL} | grep node`,
+  `token=$(curl ${URL} | jq -r .token); app "$token"`,
+  'pip install --require-hashes -r requirements.txt',
+  'npm ci && npx --no a',
+  `I=${IMAGE}; docker run -d --name a "$I" b`,
+  'docker compose -f /dstack/docker-compose.yaml pull; docker image prune -af',
+  'export A=$(jq -j .a /dstack/user_config); command -v npx',
+  'eval "$(jq -r .a /dstack/.host-shared/app-compose.json)"',
+])('has nothing to say of %j', (script) => {
+  for (const [, { warnings }] of everywhere(script)) expect(warnings).toEqual([]);
+});
+
+it.each(['a=$a$a;', 'eval ', 'sh -c "$(', 'cd a;', 'curl -O a/b|', '-- '])('ends on a script of many %j', (part) => {
+  expect(findings({}, { pre_launch_script: `a=b; ${part.repeat(5000)}` }).places).toEqual([]);
+});
