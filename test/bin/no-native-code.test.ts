@@ -67,14 +67,20 @@ it('dev runs, and the commands of developers and verifiers work with it', async 
   const kms = `--kms-url ${system['kmsUrl']} --root-ca ${system['kmsRoot']}`;
   cpSync(inCheckout('examples/hello'), home, { recursive: true });
   writeFileSync(join(home, 'policy.json'), '{}');
+  const compose = join(home, 'docker-compose.yaml');
+  writeFileSync(compose, readFileSync(compose, 'utf8').replace('hello:1', `hello:1@sha256:${'ab'.repeat(32)}`));
 
-  expect(await output(`init --root-ca ${system['kmsRoot']}`)).toContain('wrote expect.json and app-compose.json');
+  expect(await output(`init --root-ca ${system['kmsRoot']} --os-image ${system['osImage']}`)).toContain(
+    'wrote expect.json and app-compose.json',
+  );
   // The KMS signs the sealing key in JavaScript, and the command checks that signature in JavaScript.
   expect(await output(`env seal example.env --kms-url ${system['kmsUrl']}`)).toContain('sealed API_KEY');
   expect(await output('policy allow app-compose.json --policy policy.json')).toContain('wrote policy.json');
   expect(await output('policy list --policy policy.json')).toContain('composeHashes');
   expect(await output('policy revoke app-compose.json --policy policy.json')).toContain('wrote policy.json');
-  expect(await output(`verify ${system['agentUrl']} --dev`)).toMatch(/^SIMULATED/);
+  expect(await output(`verify ${system['agentUrl']} --dev --expect .dstack-dev/clients/expect.json`)).toMatch(
+    /^SIMULATED/,
+  );
   expect(await output(`kms issuer ${kms} --output public`)).toContain('jwks');
   expect(await output('audit verify .dstack-dev/kms-keys/audit')).toContain('The log is whole');
   // The temporary folder may be too deep for a socket.
