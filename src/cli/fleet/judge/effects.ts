@@ -41,7 +41,9 @@ const EFFECTS: Partial<Record<Code, Effects>> = {
   OLD_COPY: { onSameReplica: ['NOT_READY', 'LOG_WENT_BACK'], anywhere: ['EPOCHS'] },
   LEAKED_ROOT: { onSameReplica: ['NO_ADMIN_PORT', 'NOT_READY'], anywhere: ['EPOCHS'] },
   RETIRED_KMS_ALLOWED: { anywhere: ['BACKUP_DUE'] },
-  REVISION_LOST: { anywhere: ['BACKUP_DUE', 'UNKNOWN_KMS', 'VERSION_FROM_BEFORE_LEAK', 'VERSION_ON_LEAKED_ROOT'] },
+  REVISION_LOST: {
+    anywhere: ['BACKUP_DUE', 'NO_BACKUP', 'UNKNOWN_KMS', 'VERSION_FROM_BEFORE_LEAK', 'VERSION_ON_LEAKED_ROOT'],
+  },
   POLICY_DIFFERS: { anywhere: ['BACKUP_DUE'] },
   POLICY_WENT_BACK: { onSameReplica: ['NOT_READY', 'EPOCHS'], anywhere: ['BACKUP_DUE'] },
   ROOT_MISSING: { onSameReplica: ['NOT_READY'], anywhere: ['EPOCHS'] },
