@@ -17,6 +17,8 @@ const SPARES = ['spare-1', 'spare-2'];
 const HOLDERS = ['security', 'operations'];
 const AGENT = 'curl -sS --fail-with-body --unix-socket /var/run/dstack.sock http://localhost';
 
+/** The site's policy service is another party's, whose policy the command cannot check. */
+const STATUS = 'dstack fleet status --without policy';
 const urlOf = (name: string, port = 12_001): string =>
   `https://${name}.example.com:${port + [...NAMES, ...SPARES].indexOf(name)}`;
 const tableOf = (name: string): string =>
@@ -37,7 +39,7 @@ describe('host maintenance', () => {
   const deploy = (name: string): Promise<string> =>
     onHostOf(name, `vmm CreateVm <machines/${name}/vm.json >${name}.id.json`);
   const refusedApply = (options = ''): Promise<string> => operator.run(`! dstack fleet apply ${options} 2>&1`);
-  const status = async () => JSON.parse(await operator.run('dstack fleet status --json || true'));
+  const status = async () => JSON.parse(await operator.run(`${STATUS} --json || true`));
   const editFleet = (edit: (text: string) => string): void =>
     production.write('kms/fleet.toml', edit(production.read('kms/fleet.toml')));
   const keyNow = (): Promise<string> => app.run(`${AGENT}/GetKey -d '{"path":"my-api-key"}' | jq -er .key`);
@@ -85,7 +87,7 @@ describe('host maintenance', () => {
     expect(before.replicas).toMatchObject(NAMES.map((name) => ({ name, host: deviceIdOf(hostOf(name).host) })));
     expect(before.findings).toMatchObject([{ code: 'BACKUP_DUE', text: expect.stringContaining('host updates') }]);
     await operator.run('dstack fleet backup');
-    expect(await operator.run('dstack fleet status')).not.toMatch(/host updates|share a host/);
+    expect(await operator.run(STATUS)).not.toMatch(/host updates|share a host/);
     const reader = await production.terminal('~/kms');
     await reader.run('NAME=kms-2');
     await reader.follow(GUIDE, { from: 'A replica of a fleet', to: 'An application' });
@@ -123,7 +125,7 @@ describe('host maintenance', () => {
       'kms-3': [{ keyProvider: '7c'.repeat(32) }, `machine.key_provider = "${'7c'.repeat(32)}"\n`],
     } as const;
     for (const [name, [change, line]] of sampleOf('updated hosts', Object.entries(changes), 1)) {
-      const reader = await production.terminal('~/kms', { 'kms-2': name });
+      const reader = await production.terminal('~/kms', { 'kms-2': name, 'dstack fleet status': STATUS });
       await reader.run(`. ~/vmm.sh; DSTACK_VMM_URL=${hostOf(name).url}`);
       await reader.follow(GUIDE, { to: '2. Retire it' });
       editFleet((text) => text.replace(tableOf(name), ''));
@@ -143,7 +145,7 @@ describe('host maintenance', () => {
     const calls = await traffic;
     expect(calls).toMatch(/^\d{2,}$/);
 
-    await operator.run('dstack fleet backup && dstack fleet status');
+    await operator.run(`dstack fleet backup && ${STATUS}`);
     const records = await operator.run(
       'for log in audit/* audit/*/earlier-*; do dstack audit export $log || echo call-0; done',
     );
