@@ -27,12 +27,14 @@ async function hasOutdatedMachines(checkout: Checkout, folder: string): Promise<
   );
 }
 
-/** The fleet must have no other problem than outdated machines. */
+/** The fleet must have no other problem than outdated machines, and a backup from before dstack-node 0.6, which lacks their files. */
 async function observeStatus(observer: Observer, folder: string, isOutdated: boolean): Promise<Untyped> {
   const status = await observer.command('fleet status', `--file ${folder}/fleet.toml`, isOutdated ? 1 : 0);
   if (isOutdated)
     assert.deepEqual(
-      status.problems.filter((text: string) => !text.includes('before dstack-node 0.8')),
+      status.problems.filter(
+        (text: string) => !/before dstack-node 0\.8|^the last backup lacks the files of/.test(text),
+      ),
       [],
     );
   return status;
