@@ -44,7 +44,7 @@ export function tokenCommand(): Command {
       await ask(options, async (agent) => {
         const answer = await agent.getToken(options.audience);
         // The token alone, so that `$(…)` gives it.
-        return { text: [answer.token], json: answer };
+        return { text: [answer.token], json: { ...answer } };
       });
     });
 }
