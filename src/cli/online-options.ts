@@ -3,6 +3,8 @@ import type { OnlinePlaces } from './online-sources.js';
 import type { GpuServices } from '../attestation/gpu/published.js';
 import { DEFAULT_AMD_KDS_URL, DEFAULT_CERTIFICATE_HOSTS } from '../attestation/certificate-fetcher.js';
 import { pccsPin } from '../attestation/dcap/pccs-pin.js';
+import { readGcpProject } from '../attestation/platform-rules.js';
+import { optionValue, several } from './option-values.js';
 import { readOrThrow } from '../lib/errors/format-error.js';
 
 export interface OnlineOptions {
@@ -86,4 +88,20 @@ function httpUrl(url: string): string {
     throw new InvalidArgumentError('not an http or https URL');
   // A user and password are never sent, and would be printed and recorded.
   return url.replace(/^(\s*https?:\/\/)[^/?#]*@/i, '$1');
+}
+
+const projectArgument = optionValue(readGcpProject);
+
+export function addRootEvidenceOptions(command: Command): Command {
+  return command
+    .optionsGroup("To verify the root's evidence (default: the settings of --config; lists may be repeated):")
+    .option('--collateral <path>', 'a file or directory of `dstack collateral fetch`, instead of the network')
+    .option('--root <file>', "a trust anchor instead of the vendor's, for simulated hardware", several)
+    .option('--known-measurements <file>', 'launch measurements of OS images')
+    .option('--gcp-pcr0 <hex>', "firmware on GCP other than Google's", several)
+    .option('--gcp-project <number>', 'a Google Cloud project of your KMSs', (text, before?: readonly string[]) =>
+      several(projectArgument(text), before),
+    )
+    .option('--accept <name>', 'a TCB status, an advisory or another finding, as for `dstack verify`', several)
+    .option('--insecure-unverified', 'verify nothing: for a recovery, once the KMS that made the root is retired');
 }

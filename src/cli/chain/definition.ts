@@ -1,6 +1,6 @@
 import { Command, Option } from 'commander';
 import { chainAddress as address, chainBytes as bytes, several, wholeNumber } from '../option-values.js';
-import { addRootEvidenceOptions } from '../shared/evidence/root-options.js';
+import { addRootEvidenceOptions } from '../online-options.js';
 import { printOnTerminal } from '../terminal-io.js';
 import type { ChainAction, ChainOptions } from './options.js';
 

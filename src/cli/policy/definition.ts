@@ -4,7 +4,7 @@ import { PLATFORMS } from '../../attestation/tee-variant.js';
 import { readEnum } from '../../lib/encoding/enum.js';
 import type { CommandResult } from '../command-result.js';
 import { epochArgument, hexArguments, once, oneHexArgument, optionValue, several } from '../option-values.js';
-import { addRootEvidenceOptions } from '../shared/evidence/root-options.js';
+import { addRootEvidenceOptions } from '../online-options.js';
 import type { HistoryOptions } from './history.js';
 import type { ExportOptions, ImportOptions } from './transfer.js';
 import type { PolicyOptions } from './options.js';

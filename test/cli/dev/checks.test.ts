@@ -1,11 +1,13 @@
 import { expect, it } from 'vitest';
 import { expectEqual, expectTrue, runChecks, success } from '../../../src/cli/dev/checks.js';
+import { writeExpectFile } from '../../../src/cli/dev/expectations.js';
 import type { CompleteResponse } from '../../../src/cli/dev/http.js';
 import { acceptedByCommand, gpusAcceptedByCommand } from '../../../src/cli/dev/verify-evidence.js';
 import { createWorkspace } from '../../../src/cli/dev/workspace.js';
 import { TDX_SAMPLE } from '../../support/attestation/sample-quotes.js';
 import { listening } from '../../support/cli/doctor.js';
 import { project } from '../../support/cli/project.js';
+import { rootOf } from '../../support/cli/registered-machine.js';
 
 it.each([
   ['count: got "1", want 1', () => expectEqual('1', 1, 'count')],
@@ -23,6 +25,7 @@ it('a check fails where `dstack verify` does not accept', async () => {
   const { at } = await project();
   const workspace = createWorkspace(at('dev'), { kms: 0, agent: 0 }, Date.now() / 1000, { platform: 'tdx', gpus: 1 });
   await expect(acceptedByCommand(Buffer.from(TDX_SAMPLE.quote), workspace)).rejects.toThrow('refuses the evidence');
+  writeExpectFile(workspace, [{ appId: 'ab'.repeat(20), composeHash: 'ab'.repeat(32) }], [rootOf(0)]);
   const agent = await listening((_request, out) => out.writeHead(500).end(), at('agent.sock'));
   await expect(gpusAcceptedByCommand(agent, workspace)).rejects.toThrow(/refuses the evidence: .*gives no evidence/s);
 });
