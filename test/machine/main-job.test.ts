@@ -3,6 +3,7 @@ import { afterAll, beforeAll, describe, expect, it, vi } from 'vitest';
 import type { Guest } from '../support/machine/guest.js';
 import { CHECKOUT } from '../support/machine/laptop.js';
 import { OS_IMAGES } from '../support/machine/os-images.js';
+import { pinImage } from '../support/machine/pin-image.js';
 import { GATEWAY_APP_ID, KMS_URL, Production, type Terminal } from '../support/machine/production.js';
 import { GCP_PCR0, VENDOR_OPTIONS } from '../support/machine/vendors.js';
 import { DEVELOPMENT_GCP_PROJECT } from '../../src/simulator/tpm/tpm-pki.js';
@@ -95,7 +96,7 @@ describe('the main job', () => {
     expect(await greeting()).toBe('hello');
     await guest.run('echo kept >/dstack/persistent/note; touch /run/lost');
     await owner.run(`sed -i 's/GREETING: .*/GREETING: welcome/' docker-compose.yaml; cp expect.json first.json`);
-    await owner.run(`echo '  disk: ${DISK_SERVICE}' >>docker-compose.yaml`);
+    await owner.run(`echo '  disk: ${DISK_SERVICE}' >>docker-compose.yaml && ${pinImage('busybox')}`);
 
     await owner.follow(DEPLOYING, { from: 'Upgrade' });
 

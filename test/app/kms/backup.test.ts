@@ -69,8 +69,7 @@ const seal = (some = roots, to = policy): Promise<Backup> =>
     { served: NOTHING_SERVED, domain: '' },
   );
 const backup = await seal();
-const application = testApp('application');
-const machine = machineOf(testApp('kms'));
+const [application, machine] = [testApp('application'), machineOf(testApp('kms'))];
 const measurementOf = async (source: EvidenceSource): Promise<string> =>
   hex(aggregatedMeasurement(encodeAttestation(await source.attest(new Uint8Array(64)))));
 const measurement = await measurementOf(machine);
@@ -394,7 +393,8 @@ describe('a holder', async () => {
     if (name === 'sev-snp') expect(await outcome(evidence, { root })).toContain('--sev-snp-tcb-requirements');
     const minimum = ['00a00f11', '00a10f11'].map((cpuid) => ({ cpuid, bootloader: 0, tee: 0, snp: 0, microcode: 0 }));
     writeFileSync(at('minimum'), JSON.stringify(minimum));
-    expect(await outcome(evidence, { root, sevSnpTcbRequirements: at('minimum') })).toBe('sent');
-    expect(await outcome(evidence, { root, measurement })).toContain('expected measurement');
+    const trust = { root, ...(name === 'gcp-tdx' && { gcpProject: '123456789012' }) };
+    expect(await outcome(evidence, { ...trust, sevSnpTcbRequirements: at('minimum') })).toBe('sent');
+    expect(await outcome(evidence, { ...trust, measurement })).toContain('expected measurement');
   });
 });

@@ -262,7 +262,7 @@ it('a client that pins the current root gets the keys of an earlier one, and kee
   const loosely = (...args: unknown[]) => Reflect.apply(client.getKey, client, args);
   for (const misplaced of [[0], [0, 0], ['', undefined, { rootEpoch: 0 }], [Promise.resolve({ rootEpoch: 0 })]])
     await expect(loosely('wallet', ...misplaced)).rejects.toMatchObject({ code: 'CONFIG_INVALID' });
-  expect(await Promise.all(['wallet'].map(loosely))).toEqual([await client.getKey('wallet')]);
+  await expect(Promise.all(['wallet'].map(loosely))).rejects.toMatchObject({ code: 'CONFIG_INVALID' });
 });
 
 it('a policy file selects root and application epochs as a policy service does', async () => {

@@ -18,7 +18,7 @@ export async function dstackClientChecks(system, DstackClient, from) {
   await check('DstackClient.isReachable', async () => assert.equal(await client.isReachable(), true));
   await keys(client, system, check);
   await evidence(client, system, check);
-  await signatures(client, system, check);
+  await signatures(client, system, check, from);
   await tlsKeys(client, system, check);
 }
 
@@ -95,7 +95,7 @@ async function noQuotes(client, challenge, check) {
   return ['', '', '', ''];
 }
 
-async function signatures(client, system, check) {
+async function signatures(client, system, check, from) {
   const message = Buffer.from('interop message');
   const digest = createHash('sha256').update(message).digest();
   for (const [algorithm, data] of [
@@ -111,7 +111,9 @@ async function signatures(client, system, check) {
       assertSignatureChain(chain, 'signing', hex(signed.public_key), system);
       assert.equal((await client.verify(algorithm, data, signed.signature, signed.public_key)).valid, true);
       const other = Buffer.from(Uint8Array.from(data).toReversed());
-      assert.equal((await client.verify(algorithm, other, signed.signature, signed.public_key)).valid, false);
+      const forged = client.verify(algorithm, other, signed.signature, signed.public_key);
+      if (from === '@dstack/sdk') await assert.rejects(forged, { code: 'INVALID_SIGNATURE' });
+      else assert.equal((await forged).valid, false);
     });
   }
 }
