@@ -81,10 +81,10 @@ describe('@dstack/sdk, packed and installed', () => {
     const verify = `
       import { type EvidenceVerdict, verifyEvidence } from '@dstack/sdk/verify';
       export const verdict: Promise<EvidenceVerdict> = verifyEvidence(key, { at: new Date() });`;
-    const released = `
+    const uses = `
       declare const name: string | undefined;
+      // @ts-expect-error The name may be missing.
       await client.getKey(name);
-      export const noArguments: Parameters<DstackClient['getKey']> = [];
       export const fake: Pick<DstackClient, 'getKey'> = { getKey: async (path) => client.getKey(path) };
       export const narrow: Pick<DstackClient, 'getKey'> = { getKey: async (path: string) => client.getKey(path) };
       export class Logged extends DstackClient {
@@ -92,7 +92,7 @@ describe('@dstack/sdk, packed and installed', () => {
       }`;
     writeFileSync(
       join(folder, 'typed.mts'),
-      `${load}\n${client}\n${call}\nexport const bytes: Uint8Array = key;${verify}${released}`,
+      `${load}\n${client}\n${call}\nexport const bytes: Uint8Array = key;${verify}${uses}`,
     );
     writeFileSync(join(folder, 'typed.cts'), "export { verifyEvidence } from '@dstack/sdk/verify';");
     const options = ['--noEmit', '--strict', '--module', 'node16', '--target', 'es2022', '--types', ''];
