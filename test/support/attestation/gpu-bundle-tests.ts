@@ -6,17 +6,13 @@ import { pathToFileURL } from 'node:url';
 import { promisify } from 'node:util';
 import { expect, test } from 'vitest';
 import * as library from '../../../src/attestation/index.js';
-import { nvidiaRecording } from './nvidia-services.js';
 import { root } from '../packed-package.js';
 import type { SampleGpu } from './sample-gpu.js';
 
 /** Verdict or refusal, with the library given, on a GPU and on copies with a changed byte. */
-async function verdicts(
-  { judgeGpus, parseGpuBundle, recordedSources }: typeof library,
-  gpu: SampleGpu,
-): Promise<unknown[]> {
-  const answers = recordedSources(nvidiaRecording(gpu)).gpus;
-  const options = { now: gpu.at, nonce: gpu.nonce, roots: gpu.roots, answers };
+function verdicts({ verifyGpus, parseGpuBundle }: typeof library, gpu: SampleGpu): unknown[] {
+  // `judgeGpus` would throw, because the sample lacks the answers about the signers.
+  const options = { now: gpu.at, nonce: gpu.nonce, roots: gpu.roots, answer: gpu.answer };
   const results: unknown[] = [];
   for (const at of [
     null,
@@ -28,11 +24,11 @@ async function verdicts(
     const [device] = parseGpuBundle(Buffer.from(gpu.bundle));
     if (device === undefined) throw new Error('no device');
     if (at !== null) device.report[at] = (device.report[at] ?? 0) ^ 1;
-    const { code, devices } = (await judgeGpus([device], options).catch((error: Error & { code: string }) => ({
-      code: error.code,
-      devices: [],
-    }))) as { readonly code?: string; readonly devices: unknown };
-    results.push(code ?? devices);
+    try {
+      results.push(verifyGpus([device], options).devices);
+    } catch (error) {
+      results.push((error as { readonly code: string }).code);
+    }
   }
   return results;
 }
@@ -44,10 +40,10 @@ export function testBundledGpuVerifier(gpu: SampleGpu): void {
       const file = join(folder, 'verify.mjs');
       const bundle = `import { bundleVerifier } from './scripts/bundle-verifier.mjs'; await bundleVerifier(process.argv[1]);`;
       await promisify(execFile)(process.execPath, ['--input-type=module', '-e', bundle, file], { cwd: root });
-      const expected = await verdicts(library, gpu);
+      const expected = verdicts(library, gpu);
       expect(expected[0]).toMatchObject([{ measurements: { result: 'match' } }]);
       expect(expected.slice(1)).toEqual(Array(4).fill('GPU_REPORT_SIGNATURE_INVALID'));
-      expect(await verdicts((await import(pathToFileURL(file).href)) as typeof library, gpu)).toEqual(expected);
+      expect(verdicts((await import(pathToFileURL(file).href)) as typeof library, gpu)).toEqual(expected);
     } finally {
       await rm(folder, { recursive: true, force: true });
     }
