@@ -1,4 +1,15 @@
+// @ts-check
 import { ask, caKeyEnd, element, show, showValues, watch } from './parts.js';
+
+/**
+ * @typedef {{ k256_pubkey: string, ca_pubkey: string }} Root
+ * @typedef {object} Status the response of `/status.json`
+ * @property {string} site_name
+ * @property {boolean} simulated
+ * @property {boolean} ready
+ * @property {{ name: string, status: string, reason: string }[]} checks
+ * @property {Root[]} roots
+ */
 
 /** The text of the answer that the page shows. */
 let shownText = '';
@@ -13,6 +24,7 @@ async function look() {
   say('It is not known whether this KMS is ready', problem, 'refused');
 }
 
+/** @param {Status} status */
 function showStatus({ site_name, simulated, ready, checks, roots }) {
   document.title = site_name === '' ? 'dstack KMS' : `${site_name}: dstack KMS`;
   show('site', site_name || 'dstack KMS');
@@ -34,6 +46,7 @@ function showStatus({ site_name, simulated, ready, checks, roots }) {
   showValues('roots', roots.map(rootRows).toReversed().flat());
 }
 
+/** @param {Root} root @param {number} epoch @param {Root[]} roots */
 function rootRows({ k256_pubkey, ca_pubkey }, epoch, roots) {
   const which = roots.length === 1 ? '' : `, root epoch ${epoch}${epoch === roots.length - 1 ? ' (current)' : ''}`;
   return [
@@ -42,6 +55,7 @@ function rootRows({ k256_pubkey, ca_pubkey }, epoch, roots) {
   ];
 }
 
+/** @param {string} headline @param {string} reason @param {string} state */
 function say(headline, reason, state) {
   element('verdict').className = `verdict ${state}`;
   show('headline', headline);
