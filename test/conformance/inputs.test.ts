@@ -124,8 +124,12 @@ function completed(name: string): string {
   return path;
 }
 
+/** These cases are about reading files. Their evidence is a simulated recording, and they name few expectations. */
+const VERDICT = /^dstack verify \S+/;
+const WAIVERS = '--accept simulated,recording,any-application,any-os-image,unpinned-kms';
+
 async function outcomeOf({ run, policy, compose = '' }: Case): Promise<Outcome> {
-  if (run !== undefined) return shell(run.replace(FRAGMENT, completed));
+  if (run !== undefined) return shell(run.replace(FRAGMENT, completed).replace(VERDICT, `$& ${WAIVERS}`));
   if (policy !== undefined) {
     const core = {
       handover: 'off',

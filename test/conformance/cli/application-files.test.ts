@@ -91,8 +91,13 @@ it('seals, runs and upgrades', { timeout: 120_000 }, async () => {
   const written = copy('reports/init', 'c');
   const before = JSON.parse(p.read('c/app-compose.json')) as Record<string, string>;
   expect(dstack('env seal example.env', written).stderr).toContain('allowed_envs in dstack-app.toml');
-  p.write('c/dstack-app.toml', 'allowed_envs = ["DSTACK_DOCKER_PASSWORD"]');
-  expect(dstack(`init --force --root-ca ${before['key_provider_id']}`, written).status).toBe(0);
+  p.write(
+    'c/dstack-app.toml',
+    'allowed_envs = ["DSTACK_DOCKER_PASSWORD"]\ninsecure_unmeasured = ["services.app.image"]',
+  );
+  expect(
+    dstack(`init --force --root-ca ${before['key_provider_id']} --os-image ${'ab'.repeat(32)}`, written).status,
+  ).toBe(0);
   expect(JSON.parse(p.read('c/app-compose.json'))).toMatchObject({
     ...before,
     allowed_envs: ['DSTACK_DOCKER_PASSWORD', 'DSTACK_DOCKER_USERNAME'],
