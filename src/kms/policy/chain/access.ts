@@ -51,7 +51,7 @@ async function readKey(
 }
 
 /**
- * What may be shown of a provider's message: ordinary words and small numbers that are no part of the request. Providers quote keys,
+ * A provider's message shows only its ordinary words and small numbers that are no part of the request. Providers quote keys,
  * also in part or encoded, so looking for the key would not do.
  */
 export function plainWords(message: string, { url, headers }: Access): string {

@@ -1,4 +1,4 @@
-/** What a Dockerfile takes from outside itself. */
+/** Finds the content that a Dockerfile takes from outside itself. */
 export interface DockerfileInputs {
   readonly images: readonly string[];
   /** Paths in the build context. */

@@ -11,7 +11,7 @@ const WRAPPER_WITH_OPERAND = anyOf('gosu su-exec timeout chroot flock');
 const DECLARATION = anyOf('export local readonly declare');
 
 export const SHELL = anyOf('(ba|da|a|k|z)?sh');
-/** What stands before the name of their script chooses the code. */
+/** The words before the name of their script choose the code. */
 export const INTERPRETER = anyOf(
   String.raw`(ba|da|a|k|z)?sh python[\d.]* node(js)? npx deno bun perl ruby php lua java`,
 );
