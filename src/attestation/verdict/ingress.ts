@@ -27,7 +27,7 @@ export interface Ingress {
   readonly folder: string;
   /** `attestation.json`, or else `quote.json`. */
   readonly evidenceName: string;
-  /** That file, and the certificate of the connection that carried it. */
+  /** The content of that file, and the certificate of the connection that carried it. */
   readonly evidence: Fetched;
   /** The evidence must have these report data. */
   readonly binding: Binding;
