@@ -45,7 +45,7 @@ it.each([
   expect(await policyCommand(ALLOW, folderWith(text), 2)).toContain(reason);
 });
 
-it('in a shell of dstack dev, touches neither policy beside the fleet.toml of another', async () => {
+it('in a shell of dstack dev, touches neither policy beside or below the fleet.toml of another', async () => {
   const { cwd, allowing } = folderWith('policy = "a.json"');
   const directory = join(cwd, 'dev');
   mkdirSync(directory);
@@ -53,10 +53,14 @@ it('in a shell of dstack dev, touches neither policy beside the fleet.toml of an
   const system = { directory, agentSocket: '', kmsUrl: '', kmsRoot: '', osImage: '', gpus: 0, verification };
   writeFileSync(join(directory, 'system.json'), JSON.stringify({ ...system, policyFile: join(cwd, 'b.json') }));
   const inShell = { cwd, env: { DSTACK_DEV_DIR: directory } };
-  for (const command of [ALLOW, 'list', 'history'])
-    expect(await policyCommand(command, inShell, 2)).toContain('has another policy than fleet.toml');
-  const { status, stderr } = spawnSync(process.execPath, [DSTACK, 'kms', 'drain'], { ...inShell, encoding: 'utf8' });
-  expect([status, stderr]).toEqual([2, expect.stringContaining('has another KMS than fleet.toml')]);
+  const below = { ...inShell, cwd: join(cwd, 'applications', 'shop') };
+  mkdirSync(below.cwd, { recursive: true });
+  for (const where of [inShell, below]) {
+    for (const command of [ALLOW, 'list', 'history'])
+      expect(await policyCommand(command, where, 2)).toMatch(/has another policy than \S+fleet.toml/);
+    const { status, stderr } = spawnSync(process.execPath, [DSTACK, 'kms', 'drain'], { ...where, encoding: 'utf8' });
+    expect([status, stderr]).toEqual([2, expect.stringMatching(/has another KMS than \S+fleet.toml/)]);
+  }
   expect(allowing()).toEqual([]);
 
   writeFileSync(join(cwd, 'fleet.toml'), 'policy = "b.json"');

@@ -8,6 +8,7 @@ import { CommandError } from '../../lib/errors/command-error.js';
 import {
   type DevelopmentSystem,
   inDevelopmentShell,
+  nearestFleetFile,
   selectedSystem,
   shellSystem,
 } from '../shared/development/system-file.js';
@@ -36,9 +37,9 @@ const FLEET_FILE = 'fleet.toml';
  */
 export function withFleetPolicy<Options extends PolicyOptions>(options: Options): Options {
   const isNamed = options.policy !== undefined || (options.copy ?? []).length > 0;
-  if (isNamed || !existsSync(FLEET_FILE)) return options;
+  if (isNamed) return options;
   assertOnePolicy();
-  if (inDevelopmentShell()) return options;
+  if (inDevelopmentShell() || !existsSync(FLEET_FILE)) return options;
   const places = policiesOfFleet();
   announce(places);
   const [policy, ...copy] = places;
@@ -50,7 +51,7 @@ export function withFleetDatabase<Options extends { readonly policy?: string }>(
   options: Options,
 ): Options & { readonly policy: string } {
   if (options.policy !== undefined) return { ...options, policy: options.policy };
-  if (existsSync(FLEET_FILE)) assertOnePolicy();
+  assertOnePolicy();
   const system = shellSystem();
   const practice = system && databaseOf(system);
   if (practice) return { ...options, policy: announcedForDevelopment(practice) };
@@ -65,13 +66,14 @@ export function withFleetDatabase<Options extends { readonly policy?: string }>(
 
 /** A revocation must not end in the practice policy, and a command that is meant for practice must not reach production. */
 function assertOnePolicy(): void {
-  if (!inDevelopmentShell()) return;
+  const fleetFile = inDevelopmentShell() ? nearestFleetFile() : null;
+  if (fleetFile === null) return;
   const system = shellSystem();
   const practice = system && (databaseOf(system) ?? system.policyFile);
-  const places = policiesIn(FLEET_FILE);
+  const places = policiesIn(fleetFile);
   if (practice !== null && places.length > 0 && places.every((place) => isSamePlace(place, practice))) return;
   throw usage(
-    `--policy is missing, and this shell of \`dstack dev\` has another policy than ${FLEET_FILE}, so neither was read or changed. Give --policy. For the policy that ${FLEET_FILE} names, you can also unset DSTACK_DEV_DIR`,
+    `--policy is missing, and this shell of \`dstack dev\` has another policy than ${printable(fleetFile)}, so neither was read or changed. Give --policy. For the policy that ${FLEET_FILE} names, you can also unset DSTACK_DEV_DIR, and run the command in that file's folder`,
   );
 }
 

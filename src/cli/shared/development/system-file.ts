@@ -1,6 +1,6 @@
 import { existsSync, realpathSync } from 'node:fs';
 import { homedir } from 'node:os';
-import { join } from 'node:path';
+import { dirname, join } from 'node:path';
 import { z } from 'zod';
 import { PLATFORMS } from '../../../attestation/tee-variant.js';
 import { loadConfigFile } from '../../../lib/config/load-file.js';
@@ -67,13 +67,21 @@ export function visibleSystem(): DevelopmentSystem | null {
 /** For advice: null outside a shell of `dstack dev`, and if its system is gone. */
 export const shellSystem = (): DevelopmentSystem | null => (inDevelopmentShell() ? visibleSystem() : null);
 
+/** The fleet.toml of this folder, or else of the nearest folder above it. Whoever works there may mean that fleet. */
+export function nearestFleetFile(folder: string = process.cwd()): string | null {
+  const file = join(folder, 'fleet.toml');
+  if (existsSync(file)) return file;
+  return dirname(folder) === folder ? null : nearestFleetFile(dirname(folder));
+}
+
 /** The configuration of this shell's KMS. Says so, lest somebody take it for production. @throws CommandError USAGE */
 export function borrowKmsConfig(): string {
   const { directory } = selectedSystem('--config');
-  if (existsSync('fleet.toml') && realpathSync('.') !== realpathSync(directory))
+  const fleetFile = nearestFleetFile();
+  if (fleetFile !== null && realpathSync(dirname(fleetFile)) !== realpathSync(directory))
     throw new CommandError(
       'USAGE',
-      '--config is missing, and this shell of `dstack dev` has another KMS than fleet.toml, so neither was asked. Name the one that you mean',
+      `--config is missing, and this shell of \`dstack dev\` has another KMS than ${printable(fleetFile)}, so neither was asked. Name the one that you mean`,
     );
   if (existsSync(join(directory, 'disks')))
     throw new CommandError(
