@@ -110,21 +110,21 @@ describe.for([
 
     const accepted = await run();
     expect(accepted).toMatch(/^succeeds: SIMULATED, application and operating system as expected/);
-    expect(/^TLS key (.*)$/m.exec(accepted)?.[1]).toBe(name === 'curl' ? undefined : await pinOf(url));
+    expect(/^TLS key (.*)$/m.exec(accepted)?.[1]).toBe(await pinOf(url));
 
     expect(await run({ expected: { gpus: 2 } })).toMatch(/^succeeds: SIMULATED, [^\n]* and GPUs as expected/);
 
     const gateway = await startServer(async (request, response) => response.end(await evidenceFor(request.url)));
-    // Only the script for curl sends no certificate.
-    const behindGateway = name === 'curl' ? /^succeeds: .*connection not checked\n$/ : /^fails: REFUSED CONNECTION_NOT/;
-    expect(await run({ application: gateway })).toMatch(behindGateway);
+    expect(await run({ application: gateway })).toMatch(/^fails: REFUSED CONNECTION_NOT/);
 
+    const [own, proxy] = [identityOf('site'), identityOf('proxy')];
+    const site = await serveTls(own, (challenge) => statementOf(machine, challenge, [own]));
+    expect(await run({ application: site.url })).toContain(`TLS key ${await pinOf(site.url)}`);
+    site.use(proxy);
+    expect(await run({ application: site.url })).toMatch(/^fails: REFUSED CONNECTION_NOT_ATTESTED/);
+
+    // The script for curl asks only once.
     if (name !== 'curl') {
-      const [own, proxy] = [identityOf('site'), identityOf('proxy')];
-      const site = await serveTls(own, (challenge) => statementOf(machine, challenge, [own]));
-      expect(await run({ application: site.url })).toContain(`TLS key ${await pinOf(site.url)}`);
-      site.use(proxy);
-      expect(await run({ application: site.url })).toMatch(/^fails: REFUSED CONNECTION_NOT_ATTESTED/);
       const client = new DstackClient(machine.agent.directory.dstackSock);
       for (const otherwise of [[400, 'not 32 bytes'], await client.answerChallenge('01')]) {
         const older = await serveTls(own, (given) => (given.length === 64 ? client.answerChallenge(given) : otherwise));
