@@ -16,7 +16,7 @@ import { entryOf, refused } from './changes.js';
 import type { PolicyDocument } from './document.js';
 import { assertNoSharedEnclaveImage } from './enclave-images.js';
 import { type FileEdit, loadPolicy } from './edit.js';
-import { pathsOf, type PolicyOptions, usage } from './options.js';
+import { pathsOf, placesOf, type PolicyOptions, usage } from './options.js';
 import { overview } from './overview.js';
 import {
   addPlatforms,
@@ -145,7 +145,7 @@ export function firstSafeEpochOf(options: PolicyOptions): number {
 /** The folders that may be that of this policy's fleet. */
 function foldersOf(options: PolicyOptions): string[] {
   const practice = options.policy === undefined ? shellSystem()?.directory : undefined;
-  return ['.', ...pathsOf(options).flatMap((place) => (isDatabaseUrl(place) ? (practice ?? []) : dirname(place)))];
+  return ['.', ...placesOf(options).flatMap((place) => (isDatabaseUrl(place) ? (practice ?? []) : dirname(place)))];
 }
 
 /** The oldest root in use, which the usual address of the KMS shows. */

@@ -108,7 +108,13 @@ function announce(places: readonly string[]): void {
 }
 
 /** Says when it takes the development policy, lest somebody believe that a revocation has reached production. */
-export function pathsOf({ policy, copy = [] }: PolicyOptions): readonly string[] {
+export function pathsOf(options: PolicyOptions): readonly string[] {
+  const places = placesOf(options);
+  return options.policy === undefined ? places.map(announcedForDevelopment) : places;
+}
+
+/** The same without a word, for a command that has other uses of the places than to read or edit them. */
+export function placesOf({ policy, copy = [] }: PolicyOptions): readonly string[] {
   for (const url of [policy ?? '', ...copy].filter(isDatabaseUrl)) readNamed('--policy', () => readDatabaseUrl(url));
   if (policy !== undefined) return [policy, ...copy];
   if (copy.length > 0) throw usage('--copy needs --policy');
@@ -117,7 +123,7 @@ export function pathsOf({ policy, copy = [] }: PolicyOptions): readonly string[]
     throw usage(
       'this development system has its policy on a chain, not in a file. For production, give --policy <file>',
     );
-  return [announcedForDevelopment(databaseOf(system) ?? system.policyFile)];
+  return [databaseOf(system) ?? system.policyFile];
 }
 
 /** A practice fleet leaves its policy file unused once its fleet.toml names a database. */
