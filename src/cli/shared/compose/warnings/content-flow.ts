@@ -22,6 +22,11 @@ export interface Run {
 /** Programs load the files at these paths without being told to. */
 const LOADED =
   /^\/((usr(\/local)?)|(usr\/(local\/)?)?(s?bin|lib(32|64|exec)?)(\/.*)?|etc(\/(ld\.so\.|profile|bash\.bashrc|cron).*)?|docker-entrypoint.*|dstack\/(docker-)?compose\.[\w.]+)?$/s;
+/** These files say who may log in, or which programs a machine or a server starts. */
+const OBEYED =
+  /\/\.ssh(\/authorized_keys2?)?$|^\/(etc\/(passwd|shadow|sudoers|ssh\/|supervisor|nginx\/(nginx\.conf|conf\.d))|(etc|run)\/systemd\/)/;
+/** A mount with such a name is there to be run, whichever program loads it. */
+const NAMED_AS_CODE = /\.(py[cw]?|[cm]?[jt]s|(ba)?sh|rb|php|pl|lua|jar|war|so|wasm)$/;
 const DIGEST = /(?<![\w:/])[0-9a-f]{32,128}(?!\w)/i;
 const HASHES = /\b(md5|sha\d*|b2)sum\b|\bopenssl\b/;
 const UNKNOWN_FOLDER = '/\0';
@@ -48,6 +53,11 @@ export class ContentFlow {
     this.#folder = this.#resolve(folder);
   }
 
+  mount(path: string, origin: Origin | null): void {
+    this.files.set(path, origin);
+    if (NAMED_AS_CODE.test(path)) this.#run(origin ?? undefined);
+  }
+
   seal(name: string): void {
     this.#variables.set(name, { text: `\0${name}\0.`, origin: SEALED });
   }
@@ -71,7 +81,7 @@ export class ContentFlow {
   }
 
   runs(): readonly Run[] {
-    for (const [path, origin] of this.files) if (LOADED.test(path)) this.#run(origin ?? undefined);
+    for (const [path, origin] of this.files) if (LOADED.test(path) || OBEYED.test(path)) this.#run(origin ?? undefined);
     return this.#runs;
   }
 

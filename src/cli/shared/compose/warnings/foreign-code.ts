@@ -24,7 +24,12 @@ const NOT_OF_THE_HOST = ['app-compose.json', 'docker-compose.yaml', 'persistent'
 
 export function* foreignCodeWarnings(application: Application): Iterable<Finding> {
   const machine = machineOf(application);
-  const flows = [...application.services].map(([name, service]) => containerOf(name, service, application, machine));
+  const services = [...application.services];
+  // One service may download into a volume what another runs.
+  const written = services.flatMap(([name, service]) => [
+    ...inVolumes(service, containerOf(name, service, application, machine, [])),
+  ]);
+  const flows = services.map(([name, service]) => containerOf(name, service, application, machine, written));
   const causes = { certain: new Groups(), possible: new Groups() };
   for (const { origin, place, isCertain } of [machine, ...flows].flatMap((flow) => flow.runs()))
     causes[isCertain ? 'certain' : 'possible'].add(origin.place ?? place, origin.name);
@@ -50,7 +55,29 @@ function machineOf({ scripts, allowed }: Application): ContentFlow {
   return machine;
 }
 
-function containerOf(name: string, service: Table, application: Application, machine: ContentFlow): ContentFlow {
+/** A container has left content that is not measured at this path of a named volume. */
+interface InVolume {
+  readonly writer: Table;
+  readonly volume: string;
+  readonly path: string;
+  readonly origin: Origin;
+}
+
+function* inVolumes(writer: Table, container: ContentFlow): Iterable<InVolume> {
+  for (const { type, source: volume, target } of mountsOf(writer))
+    for (const [file, origin] of type === 'volume' && volume !== '' ? container.files : []) {
+      const path = posix.relative(posix.resolve('/', target), file);
+      if (origin !== null && !path.startsWith('..')) yield { writer, volume, path, origin };
+    }
+}
+
+function containerOf(
+  name: string,
+  service: Table,
+  application: Application,
+  machine: ContentFlow,
+  written: readonly InVolume[],
+): ContentFlow {
   const flow = new ContentFlow();
   const placeOf = (key: string): string => dotted(['services', name, key]);
   const build = buildOf(service['build']);
@@ -68,7 +95,10 @@ function containerOf(name: string, service: Table, application: Application, mac
       if (typeof origin === 'string') {
         flow.files.set(target, null);
         flow.scripts.set(target, origin);
-      } else flow.files.set(target, origin && { place: placeOf(key), name: `${origin.name} at ${shortened(target)}` });
+      } else flow.mount(target, origin && { place: placeOf(key), name: `${origin.name} at ${shortened(target)}` });
+  for (const { source, target } of mountsOf(service))
+    for (const { writer, volume, path, origin } of written)
+      if (volume === source && writer !== service) flow.files.set(posix.resolve('/', target, path), origin);
 
   if (typeof service['working_dir'] === 'string') flow.enter(withDefaults(service['working_dir']));
   for (const [variable, value] of assignmentsOf(service['environment']))

@@ -27,6 +27,17 @@ const plain = (operands: readonly string[], takesValue = /^$/): string[] =>
 const NO_DOWNLOAD = /^(--spider|--unix-socket|(\w+:\/\/)?(localhost|127\.0\.0\.1|\[::1\])(:[\w\0]+)?(\/|$))/;
 const GIT_VALUE = /^(-[Ccboj]|--(branch|depth|origin|config|filter|jobs))$/;
 
+const REMOTE = /^(?!file:)([a-z][\w+]*:\/\/|[\w@.-]+:|\0\w*\0\.?$)/;
+
+/** The clients of storage services all take a verb such as `cp`, then a remote source, and the target last. */
+function remoteCopiesOf([program, ...operands]: Call): string[] | null {
+  const words = [program, ...plain(operands)];
+  const verb = words.slice(0, 4).findIndex((word) => /^(s?cp|copy(to|url)?|r?sync|get|download)$/.test(word));
+  if (verb === -1 || program === 'cp' || program === 'docker') return null;
+  const [source = '', target = '.'] = words.slice(verb + 1);
+  return REMOTE.test(source) && !REMOTE.test(target) ? copiesOf(['cp', source, target]) : null;
+}
+
 /** Gives the files and folders into which a call downloads, or null if it downloads nothing. */
 export function downloadsOf([program, ...operands]: Call): string[] | null {
   if (program === 'git') {
@@ -34,7 +45,8 @@ export function downloadsOf([program, ...operands]: Call): string[] | null {
     if (verb === 'clone') return [folder];
     return verb === 'pull' || verb === 'fetch' ? [valuesOf(operands, 'C', 'work-tree')[0] ?? '.'] : null;
   }
-  if (!/^(curl|wget)$/.test(program) || operands.some((text) => NO_DOWNLOAD.test(text))) return null;
+  if (operands.some((text) => NO_DOWNLOAD.test(text))) return null;
+  if (!/^(curl|wget)$/.test(program)) return remoteCopiesOf([program, ...operands]);
   const isCurl = program === 'curl';
   const named = isCurl ? valuesOf(operands, 'o', 'output') : valuesOf(operands, 'O', 'output-document');
   if (named.length > 0 || (isCurl && valuesOf(operands, 'O', 'remote-name').length === 0)) return named;
@@ -70,8 +82,11 @@ export interface Code {
 const NO_CODE: Code = { files: [], texts: [], runsInput: false };
 /** These programs obey a file in the working folder. */
 const RUNS_PROJECT = anyOf('npm yarn pnpm make cargo go mvn gradle bundle poetry uv uvicorn gunicorn flask');
-const LOADS_FILE = /^(-r|--require|--import|--loader|-cp|-classpath|--class-path)$/;
-const TAKES_VALUE = /^(-[WX]|[-+][a-z]*o|--env-file)$/;
+/** The configuration of these programs is code, or names programs to start. */
+const RUNS_CONFIGURATION = anyOf('gunicorn uwsgi supervisord nginx httpd');
+/** A file of variables can set `NODE_OPTIONS`. */
+const LOADS_FILE = /^(-r|--require|--import|--loader|-cp|-classpath|--class-path|--env-file(-if-exists)?)$/;
+const TAKES_VALUE = /^(-[WX]|[-+][a-z]*o)$/;
 
 export function codeOf([program, ...operands]: Call): Code {
   if (program === 'eval') return { ...NO_CODE, texts: [...operands.keys()] };
@@ -82,8 +97,11 @@ export function codeOf([program, ...operands]: Call): Code {
   }
   if (/^(dpkg|rpm|insmod|pip[\d.]*)$/.test(program))
     return { ...NO_CODE, files: plain(operands).filter((text) => /[./]/.test(text)) };
-  if (RUNS_PROJECT.test(program))
-    return { ...NO_CODE, files: [valuesOf(operands, 'C', 'prefix|cwd|directory')[0] ?? '.'] };
+  const obeyed = [
+    ...(RUNS_PROJECT.test(program) ? [valuesOf(operands, 'C', 'prefix|cwd|directory')[0] ?? '.'] : []),
+    ...(RUNS_CONFIGURATION.test(program) ? valuesOf(operands, '[cf]', 'config|configuration|ini') : []),
+  ];
+  if (obeyed.length > 0) return { ...NO_CODE, files: obeyed };
   if (!INTERPRETER.test(program) && !/^(source|\.|tsx|ts-node)$/.test(program)) return NO_CODE;
 
   const inline =
@@ -105,12 +123,17 @@ export function codeOf([program, ...operands]: Call): Code {
 
 /** Each pattern matches the start of a call, without its options, that takes packages from a registry. */
 const INSTALLS = anyOf(String.raw`
-  (pip[\d.]*|pipx|uv_pip|uv_tool|conda|mamba|micromamba|gem|cargo|apt|apt-get|yum|dnf|microdnf|zypper|opkg)_install_.+
-  (apt|apt-get|yum|dnf|apk)_(dist-)?upgrade(_.*)? (apk|uv|poetry)_add_.+ (npm|pnpm|yarn|yarn_global|bun)_(install|i|add|dlx|exec|x)_.+
+  (pipx|uv_tool|conda|mamba|micromamba|gem|cargo|apt|apt-get|yum|dnf|microdnf|zypper|opkg)_install_.+
+  (pip[\d.]*|uv_pip|npm|pnpm|yarn|bun|bundle)_(install|i|update|upgrade)(_.*)? uv_(pip_)?sync(_.*)? uv_run_--with.*
+  (conda|mamba|micromamba)_(env_)?(create|update)(_.*)? (poetry|composer)_(update|require)(_.*)? docker_plugin_install_.+ yarn
+  (apt|apt-get|yum|dnf|apk)_(dist-)?upgrade(_.*)? (apk|uv|poetry)_add_.+ (npm|pnpm|yarn|yarn_global|bun)_(add|dlx|exec|x)_.+
   (npx|bunx|uvx|pipx_run|uv_tool_run)_.+ go_(install|run|get)_.+@(latest|main|master)(_.*)? (deno|deno_run)_(https?|npm|jsr):.+`);
-const WITHOUT_REGISTRY = anyOf('--(require-hashes|no-index|offline|no|no-install|no-network|no-download)');
-/** A file in the image says what these install, and may have a hash for each package. */
-const INSTALLS_PROJECT = anyOf(String.raw`(npm|pnpm|yarn|bun|bundle)_(install|i) (pip[\d.]*|uv_pip)_install`);
+/** With such an option, a program takes nothing from a registry, or only what a lock file has the hash of. */
+const FIXES_PACKAGES = anyOf(`
+  --(require-hashes|frozen|frozen-lockfile|immutable|locked|deployment)
+  --(no-index|offline|no|no-install|no-network|no-download|no-sync|version)`);
+/** These calls download only what the image lacks, and follow a lock file if it has one. */
+const MAY_INSTALL = anyOf('(poetry|composer)_install(_.*)? uv_run(_.*)? (mvnw?|gradlew?)_.+');
 const PACKAGE_VALUE = /^(-[rc]|--(requirement|constraint|prefix|target|cwd|omit|cache-dir))$/;
 const DOCKER_SWITCH =
   /^(-[ditPq]+|--(rm|detach|interactive|tty|privileged|init|read-only|quiet|publish-all|no-healthcheck|oom-kill-disable)|--?[\w-]+=.*|-[a-z][^a-z].*)$/s;
@@ -118,7 +141,7 @@ const DOCKER_SWITCH =
 /** Describes the code that a call takes from a registry by a name, or gives null. */
 export function registryCodeOf(call: Call): { name: string; isCertain: boolean } | null {
   const [program = '', ...operands] = /^python[\d.]*$/.test(call[0]) && call[1] === '-m' ? call.slice(2) : call;
-  if (/^(docker|nerdctl|podman)$/.test(program)) {
+  if (/^(docker|nerdctl|podman)$/.test(program) && operands[0] !== 'plugin') {
     let at = operands[0] === 'container' ? 1 : 0;
     if (!/^(run|create)$/.test(operands[at++] ?? '')) return null;
     while (isOption(operands[at] ?? '')) at += DOCKER_SWITCH.test(operands[at] ?? '') ? 1 : 2;
@@ -128,9 +151,13 @@ export function registryCodeOf(call: Call): { name: string; isCertain: boolean }
     const isCertain = !/^\0\w*\0$|@[^@]*\0$/.test(image);
     return { name: `image ${shortened(image.replaceAll(/\0\w*\0/g, '…'))}, which has no digest`, isCertain };
   }
-  if (operands.some((text) => WITHOUT_REGISTRY.test(text))) return null;
-  const words = plain(operands, PACKAGE_VALUE).filter((text) => !/^\.?\.?(\/|$)/.test(text));
+  // No lock file covers the packages that `uv run --with` adds.
+  const added = operands.filter((text) => /^--with(=|$)/.test(text));
+  if (added.length === 0 && operands.some((text) => FIXES_PACKAGES.test(text))) return null;
+  const words = plain(operands, PACKAGE_VALUE)
+    .filter((text) => !/^\.?\.?(\/|$)/.test(text))
+    .toSpliced(1, 0, ...added);
   const text = [program, ...words.slice(0, 8)].join('_').slice(0, 512).replaceAll(/\s/g, '');
   const isCertain = INSTALLS.test(text);
-  return isCertain || INSTALLS_PROJECT.test(text) ? { name: `packages that ${program} downloads`, isCertain } : null;
+  return isCertain || MAY_INSTALL.test(text) ? { name: `packages that ${program} downloads`, isCertain } : null;
 }

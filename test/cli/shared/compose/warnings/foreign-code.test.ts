@@ -49,6 +49,21 @@ it.each([
   `curl -o /a ${URL}; curl -o /sum ${URL}; sha256sum -c /sum && sh /a`,
   'pip install a==1.0',
   'python3 -m pip install -q a',
+  'pip install -r requirements.txt',
+  `pip install -r ${URL}/requirements.txt`,
+  'npm install && npm start',
+  'yarn && yarn start',
+  'bundle install',
+  'uv sync',
+  'uv run --frozen --with a main.py',
+  'conda env update',
+  'docker plugin install a:latest',
+  'aws s3 cp s3://a/a.jar /a.jar && java -jar /a.jar',
+  'gsutil -m cp gs://a/a.sh /tmp/ && sh /tmp/a.sh',
+  'rsync -a a.example.com:/a /opt/a; cd /opt/a; npm start',
+  `curl -o /a ${URL}; gunicorn -c /a app:app`,
+  `curl -o /a ${URL}; node --env-file=/a s.js`,
+  `curl ${URL} >> /root/.ssh/authorized_keys`,
   'npm i -g a',
   'npx -y a',
   'apt-get update && apt-get -y install a',
@@ -63,8 +78,9 @@ it.each([
   `curl -o /a ${URL} && echo "${SUM}  /a" | sha256sum -c && sh /a`,
   `curl ${URL}/a.zip -o a.zip; echo "${SUM} a.zip" | sha256sum -c; unzip a.zip; ./a/b`,
   `git clone ${URL} /a && git -C /a checkout ${'ab'.repeat(20)} && node /a/s.js`,
-  'pip install -r requirements.txt',
-  'npm install',
+  'poetry install',
+  'uv run main.py',
+  'mvn spring-boot:run',
   'docker run "$IMAGE"',
 ])('only warns of %j', (script) => {
   for (const [, found] of everywhere(script))
@@ -78,12 +94,39 @@ it.each([
   `token=$(curl ${URL} | jq -r .token); app "$token"`,
   'pip install --require-hashes -r requirements.txt',
   'npm ci && npx --no a',
+  'yarn install --immutable && yarn start',
+  'uv sync --locked && uv run --no-sync main.py',
+  'aws s3 cp /opt/a s3://a/a && /opt/a',
+  'aws s3 cp s3://a/data.json /data.json && node app.js /data.json',
   `I=${IMAGE}; docker run -d --name a "$I" b`,
   'docker compose -f /dstack/docker-compose.yaml pull; docker image prune -af',
   'export A=$(jq -j .a /dstack/user_config); command -v npx',
   'eval "$(jq -r .a /dstack/.host-shared/app-compose.json)"',
 ])('has nothing to say of %j', (script) => {
   for (const [, { warnings }] of everywhere(script)) expect(warnings).toEqual([]);
+});
+
+it('is certain of a sealed key to log in with, and of a sealed address of code', () => {
+  for (const script of ['echo "$A" >> /root/.ssh/authorized_keys', 'aws s3 cp "$A" /a && sh /a'])
+    expect(findings({}, { allowed_envs: ['A'], pre_launch_script: script }).places).toEqual(['pre_launch_script']);
+});
+
+it.each([
+  ['/app/settings.py', ['services.web.volumes']],
+  ['/etc/nginx/nginx.conf', ['services.web.volumes']],
+  ['/app/settings.json', []],
+])("judges the host's file at %s by that name", (target, places) => {
+  expect(findings({ volumes: [SOCKET, `/dstack/user_config:${target}:ro`] }).places).toEqual(places);
+});
+
+it.each([
+  ['node /code/a.js', ['services.fetch.command']],
+  ['node /app/a.js /code/data.json', []],
+])('follows a download through a volume to %j', (command, places) => {
+  const fetch = { image: IMAGE, command: `git clone ${URL} /out`, volumes: ['shared:/out'] };
+  const services = { web: { image: IMAGE, command, volumes: [SOCKET, 'shared:/code'] }, fetch };
+  const compose = readDockerCompose(Buffer.from(JSON.stringify({ services, volumes: { shared: {} } })));
+  expect(unmeasuredCodeOf(compose, { key_provider: 'local' }).map(({ place }) => place)).toEqual(places);
 });
 
 it.each(['a=$a$a;', 'eval ', 'sh -c "$(', 'cd a;', 'curl -O a/b|', '-- '])('ends on a script of many %j', (part) => {
