@@ -9,7 +9,7 @@ import { ExercisedReporter } from './test/support/native/exercised-reporter.js';
 import { sampleOf } from './test/support/sample.js';
 import { ShortReporter } from './test/support/short-reporter.js';
 
-/** `npm run test:slow` runs these, and `npm test` all others. */
+/** `npm test -- slow` runs these, and `npm test` all others. */
 const SLOW_SUITES = [
   // These start the commands, a browser, a compiler or a fuzzer many times.
   'test/{bench,bin,cli,deploy,docs,fuzz,native,scripts,web}/**/*.test.ts',

@@ -1,5 +1,5 @@
 // `npm run lint -- languages`: ruff and mypy for Python, clippy for Rust, and `// @ts-check` in JavaScript sources. Go code
-// needs generated clients, so `go vet` runs where they are built (`npm run test:interop`).
+// needs generated clients, so `go vet` runs where they are built (`npm test -- interop`).
 import { execFileSync, spawnSync } from 'node:child_process';
 import { readFileSync } from 'node:fs';
 import { dirname, join } from 'node:path';

@@ -1,7 +1,6 @@
 // What the scripts of a checkout share.
 import { spawnSync } from 'node:child_process';
-import { createRequire } from 'node:module';
-import { dirname, join } from 'node:path';
+import { dirname } from 'node:path';
 import { fileURLToPath } from 'node:url';
 import { goOnInCurrentNode, requireUsableNode } from '../bin/current-node.mjs';
 import { compileAll } from './setup/compile.mjs';
@@ -23,11 +22,6 @@ export function run(command, args, env = {}) {
     console.error(`${command} ${args.join(' ')} failed with status ${status}`);
     process.exit(status ?? 1);
   }
-}
-
-/** Path of a development tool's entry script, to run it without a shell or PATH. */
-export function tool(name, entry) {
-  return join(dirname(createRequire(import.meta.url).resolve(`${name}/package.json`)), entry);
 }
 
 /** Installs the tools of the suites and compiles everything, unless that is done. The native addon needs a C++ compiler. */

@@ -1,5 +1,5 @@
 #!/usr/bin/env bash
-# `npm run test:awkward [-- <arguments of npm test>]`: runs `npm test` on a copy of this checkout, on a machine that is
+# `npm test -- awkward [<arguments of npm test>]`: runs `npm test` on a copy of this checkout, on a machine that is
 # as unlike CI's as we can make it. Needs root, and changes nothing outside its private namespaces.
 set -euo pipefail
 cd "$(dirname "$0")/.."

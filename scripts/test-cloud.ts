@@ -1,5 +1,5 @@
-// `npm run test:cloud [-- <vitest's arguments>]`: runs test/cloud in the simulated cloud, on the machines of
-// `npm run test:machine`. Needs root and Debian.
+// `npm test -- cloud [<vitest's arguments>]`: runs test/cloud in the simulated cloud, on the machines of
+// `npm test -- machine`. Needs root and Debian.
 import { dirname } from 'node:path';
 import { buildCloudImages } from './machine/cloud-images.ts';
 import { buildReleasedImage } from './machine/released-image.ts';

@@ -1,5 +1,5 @@
-// `npm run test:cluster`: runs the KMS's chart and examples/cluster on a node in private namespaces. Needs root and Debian.
-// `npm run test:interop -- balancer` (--no-node): replicas behind HAProxy, and the chart as helm renders it.
+// `npm test -- cluster`: runs the KMS's chart and examples/cluster on a node in private namespaces. Needs root and Debian.
+// `npm test -- balancer` (--no-node): replicas behind HAProxy, and the chart as helm renders it.
 import { spawn, spawnSync } from 'node:child_process';
 import { once } from 'node:events';
 import { existsSync, mkdirSync, writeFileSync } from 'node:fs';

@@ -1,4 +1,4 @@
-// `npm run test:enclave [-- <vitest's arguments>]`: boots the image of deploy/nitro in QEMU, in the private namespaces of
+// `npm test -- enclave [<vitest's arguments>]`: boots the image of deploy/nitro in QEMU, in the private namespaces of
 // the test machines. Needs root and Debian on x86-64, and no KVM.
 import { dirname } from 'node:path';
 import { enclaveParts, fail, run } from './machine/cache.ts';
@@ -9,7 +9,6 @@ if (process.arch !== 'x64') fail('QEMU emulates enclaves of x86-64 only, and the
 requireTools({ buildah: 'buildah', strip: 'binutils' });
 const parts = `ENCLAVE_PARTS=${JSON.stringify(enclaveParts())}`;
 // The agent of the enclave, and the `dstack` of its parent.
-run('npm', 'run', '-s', 'build');
 run('npm', 'run', '-s', 'image', '--', '--lean');
 run('npm', 'run', '-s', 'container');
 const vitest = ['node_modules/vitest/vitest.mjs', 'run', '--mode', 'enclave'];

@@ -1,4 +1,4 @@
-// `npm run test:firmware [-- <vitest's arguments>]`: boots disks in QEMU with OVMF, a software TPM and systemd's stub.
+// `npm test -- firmware [<vitest's arguments>]`: boots disks in QEMU with OVMF, a software TPM and systemd's stub.
 // Needs Debian, and neither root nor KVM.
 import { spawnSync } from 'node:child_process';
 import { createHash } from 'node:crypto';

@@ -1,4 +1,4 @@
-// `npm run test:interop -- first-start`: the README's two commands in a fresh clone of the last commit, with the machine's own
+// `npm test -- first-start`: the README's two commands in a fresh clone of the last commit, with the machine's own
 // Node and npm. Each test goes on from the state that the one before it left.
 import assert from 'node:assert/strict';
 import { execFileSync, spawn } from 'node:child_process';

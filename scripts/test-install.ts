@@ -1,4 +1,4 @@
-// `npm run test:interop -- install`: installs the last commit in each documented way, and uses it from an empty folder. It runs
+// `npm test -- install`: installs the last commit in each documented way, and uses it from an empty folder. It runs
 // with the machine's own Node and npm, without root and without a cross compiler.
 import assert from 'node:assert/strict';
 import { execFileSync, spawn, spawnSync } from 'node:child_process';

@@ -1,30 +1,14 @@
-// `npm run test:interop`: real clients in several languages against a running KMS and guest agent
-// (test/interop/README.md). `npm run test:interop -- <suite> [its arguments]` runs another suite with outside tools.
-import { spawnSync } from 'node:child_process';
+// `npm test -- interop`: real clients in several languages against a running KMS and guest agent
+// (test/interop/README.md).
 import { mkdirSync } from 'node:fs';
 import { join } from 'node:path';
 import { clients } from '../test/interop/clients.mjs';
 import { collect, toolchain } from '../test/interop/process.mjs';
 import { PLATFORMS, startSystem } from '../test/interop/system.mjs';
 import { isSampled, sampleOf } from '../test/support/sample.ts';
-import { build, root } from './setup.mjs';
+import { root } from './setup.mjs';
 
 const CLIENT_MS = 180_000;
-
-/** Arguments of Node for each of the other suites. */
-const SUITES = {
-  balancer: ['scripts/test-cluster.ts', '--no-node'],
-  connect: ['test/interop/connect-conformance/run.ts'],
-  'first-start': ['scripts/test-first-start.ts'],
-  generated: ['scripts/test.mjs', '--mode', 'generated'],
-  install: ['scripts/test-install.ts'],
-  nodes: ['scripts/test-nodes.mjs'],
-  peer: ['scripts/test-peer.mjs'],
-  runtimes: ['test/interop/runtimes/run.ts'],
-  'rust-libraries': ['test/interop/libraries/rust/run.mjs'],
-  vault: ['scripts/test.mjs', '--mode', 'vault'],
-  wallets: ['scripts/test.mjs', '--mode', 'wallets'],
-};
 
 /**
  * Prepares all clients concurrently: compiling the Rust one takes most of the time. Rejects with the list of missing
@@ -83,14 +67,6 @@ async function runAll(prepared, platform) {
 }
 
 async function main() {
-  const [suite, ...args] = process.argv.slice(2);
-  if (suite !== undefined && !Object.hasOwn(SUITES, suite))
-    throw new Error(`there is no suite ${suite}, only ${Object.keys(SUITES).join(', ')}`);
-  await build();
-  if (suite !== undefined) {
-    const { status } = spawnSync(process.execPath, [...SUITES[suite], ...args], { cwd: root, stdio: 'inherit' });
-    process.exit(status ?? 1);
-  }
   const prepared = await prepareAll();
   let passed = 0;
   const others = PLATFORMS.filter((platform) => platform !== 'tdx');
@@ -102,6 +78,6 @@ async function main() {
 }
 
 await main().catch((error) => {
-  console.error(`test:interop: ${error.message}`);
+  console.error(`interop: ${error.message}`);
   process.exitCode = 1;
 });

@@ -1,4 +1,4 @@
-// `npm run test:interop -- nodes`: checks that a fresh checkout works with any installed Node. Older versions must switch to the
+// `npm test -- nodes`: checks that a fresh checkout works with any installed Node. Older versions must switch to the
 // pinned Node, newer ones must keep running. The client for applications must run on each of them.
 //   node scripts/test-nodes.mjs [version …]
 import { spawnSync } from 'node:child_process';

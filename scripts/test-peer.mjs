@@ -1,4 +1,4 @@
-// `npm run test:interop -- peer --peer <URL> --config <file>`: hands the root keys over between a KMS of this build and a running
+// `npm test -- peer --peer <URL> --config <file>`: hands the root keys over between a KMS of this build and a running
 // one of any other, and compares the keys of 100 applications.
 //   https://…  a KMS that has keys, and whose window is open if it has one: ours joins it
 //   http://…   a KMS without keys, which serves Onboard: it joins ours, which makes a root for that
@@ -18,7 +18,7 @@ const APPLICATIONS = 100;
 
 const { values } = parseArgs({ options: { peer: { type: 'string' }, config: { type: 'string' } } });
 if (values.peer === undefined || values.config === undefined) {
-  console.error('usage: npm run test:interop -- peer --peer <URL of a running KMS> --config <configuration of ours>');
+  console.error('usage: npm test -- peer --peer <URL of a running KMS> --config <configuration of ours>');
   process.exit(2);
 }
 

@@ -1,11 +1,21 @@
-// `npm test`: installs packages, builds, then runs the quick suites. Arguments choose among the slow ones too.
+// @ts-check
+// `npm test [-- <suite> [<its arguments>]]`: installs packages, builds, and runs that suite, or else the quick one.
+// Any other argument is a text in the paths of the quick and slow tests to run.
 import { spawnSync } from 'node:child_process';
-import { build, root, tool } from './setup.mjs';
+import { build, root } from './setup.mjs';
+import { compileSdk } from './setup/compile.mjs';
+
+/** @param {readonly string[]} command */
+function runOrExit([program = '', ...args]) {
+  const { status } = spawnSync(program === 'node' ? process.execPath : program, args, { cwd: root, stdio: 'inherit' });
+  if (status !== 0) process.exit(status ?? 1);
+}
 
 await build();
-const choice = process.argv.length > 2 ? process.argv.slice(2) : ['--mode', 'quick'];
-const { status } = spawnSync(process.execPath, [tool('vitest', 'vitest.mjs'), 'run', ...choice], {
-  cwd: root,
-  stdio: 'inherit',
-});
-process.exit(status ?? 1);
+// The build has switched to a Node that reads TypeScript.
+const { SUITES, vitest } = await import('./suites.ts');
+const [name = 'quick', ...rest] = process.argv.slice(2);
+const suite = Object.hasOwn(SUITES, name) ? SUITES[name] : undefined;
+if (suite?.needsSdk) await compileSdk();
+if (suite?.before) runOrExit(suite.before);
+runOrExit([...(suite?.command ?? vitest(name)), ...rest]);

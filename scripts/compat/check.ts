@@ -1,4 +1,4 @@
-// `npm run test:compat`: the promises of "What a release keeps" in docs/upgrading.md.
+// `npm test -- compat`: the promises of "What a release keeps" in docs/upgrading.md.
 import assert from 'node:assert/strict';
 import { existsSync, readdirSync } from 'node:fs';
 import { join } from 'node:path';

@@ -1,4 +1,4 @@
-// Records the public surface and the stored formats of a release, for `npm run test:compat`.
+// Records the public surface and the stored formats of a release, for `npm test -- compat`.
 //   node scripts/compat/record.ts <checkout of the release, after `npm ci && npm run build`>
 // Stored files that were recorded before are kept, and only read again.
 import { execFileSync } from 'node:child_process';

@@ -1,4 +1,4 @@
-// `npm run test:mutation -- [--resume] [an area, or text in a source's path …]`: see docs/design/testing.md.
+// `npm test -- mutation [--resume] [an area, or text in a source's path …]`: see docs/design/testing.md.
 import { existsSync, globSync, mkdirSync, readFileSync, writeFileSync } from 'node:fs';
 import { relative, resolve } from 'node:path';
 import { parseArgs } from 'node:util';

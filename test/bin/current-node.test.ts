@@ -11,7 +11,7 @@ import { startService } from '../support/bin/service.js';
 import { Replica, STANDALONE } from '../support/kms/replica.js';
 import { pinnedVersion, root } from '../support/packed-package.js';
 
-// `npm run test:interop -- nodes` has real older versions. Here the first process only claims to be one.
+// `npm test -- nodes` has real older versions. Here the first process only claims to be one.
 const CLAIM = `if (process.ppid === ${process.pid}) Object.defineProperty(process.versions, 'node', { value: '20.0.0' });`;
 const PROGRAM = `
 import { goOnInCurrentNode } from './current-node.mjs';

@@ -11,7 +11,7 @@ import { expect, onTestFinished, test } from 'vitest';
 import { scratch } from '../support/native/addon.js';
 import { pinnedVersion, root } from '../support/packed-package.js';
 
-// `npm run test:interop -- install` adds the real Node beside a real old one. Here the process only claims to be old.
+// `npm test -- install` adds the real Node beside a real old one. Here the process only claims to be old.
 const NAME = `node-${process.platform}-${process.arch}`;
 const NODE_18 = { node: '18.20.8', nghttp2: '1.61.0' };
 const NODE_20 = { node: '20.20.2', nghttp2: '1.61.0' };

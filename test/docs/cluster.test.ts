@@ -1,5 +1,5 @@
 // The example's TypeScript service, on a real KMS and real agents with certificates of ten seconds.
-// `npm run test:interop -- generated` runs the page's command, which needs Go and Python.
+// `npm test -- generated` runs the page's command, which needs Go and Python.
 import { type ChildProcess, execFileSync, spawn } from 'node:child_process';
 import { createHmac, X509Certificate } from 'node:crypto';
 import { once } from 'node:events';

@@ -3,6 +3,7 @@ import { basename, dirname, join } from 'node:path';
 import { fileURLToPath } from 'node:url';
 import type { Command } from 'commander';
 import { describe, expect, it } from 'vitest';
+import { SUITES } from '../../scripts/suites.ts';
 import { createProgram } from '../../src/cli/program.js';
 import { type Block, blocksOf, examplesOf, isFollowed } from '../support/page.js';
 
@@ -54,7 +55,7 @@ describe.each(PAGES)('%s', (page) => {
   });
 
   it('marks its commands only in ways that a test knows', () => {
-    const known = ['', 'stays', 'machine', 'elsewhere', ...Object.keys(scripts).map((script) => `by ${script}`)];
+    const known = ['', 'stays', 'machine', 'elsewhere', ...Object.keys(SUITES).map((suite) => `by suite ${suite}`)];
     expect(commandsOf(page, ({ mark }) => !known.includes(mark))).toEqual([]);
   });
 

@@ -60,7 +60,7 @@ it('leaves the host no choice, and gives each container only what it needs', () 
   ]);
 });
 
-it('deploys with the commands that test:machine runs on the page for deploying, without the sealed file', () => {
+it('deploys with the commands that the test machines run on the page for deploying, without the sealed file', () => {
   const commandsOf = (page: string, from: string, to: string): string[] =>
     blocksOf(page, from, to)
       .flatMap(examplesOf)

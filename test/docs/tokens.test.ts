@@ -1,4 +1,4 @@
-// `npm run test:interop -- vault` runs the commands of the page, which need Vault and the clouds' SDKs.
+// `npm test -- vault` runs the commands of the page, which need Vault and the clouds' SDKs.
 import { execFile } from 'node:child_process';
 import { existsSync, readFileSync, statSync } from 'node:fs';
 import { join } from 'node:path';

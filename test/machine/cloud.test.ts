@@ -1,4 +1,4 @@
-// The part of the cloud guides that CI runs. `npm run test:cloud` has their other procedures.
+// The part of the cloud guides that CI runs. `npm test -- cloud` has their other procedures.
 import { createHash } from 'node:crypto';
 import { afterAll, beforeAll, expect, it } from 'vitest';
 import { Operator } from '../support/cloud-guide/operator.js';

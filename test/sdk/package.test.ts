@@ -110,7 +110,7 @@ describe('@dstack/sdk, packed and installed', () => {
   });
 });
 
-// `npm run test:interop -- runtimes` runs the same probes from both tarballs, on every runtime and bundler.
+// `npm test -- runtimes` runs the same probes from both tarballs, on every runtime and bundler.
 describe('after esbuild with its defaults', () => {
   let system: ProbedSystem;
   let application = '';

@@ -32,7 +32,7 @@ const { version, dependencies } = createRequire(import.meta.url)('../../package.
 /**
  * Packs the package as `npm publish` would and installs it, with links to its dependencies, in `folder/node_modules`.
  * Packs a copy of the checkout, because other tests would load binaries made in the checkout itself. The copy gets stray
- * files. It lacks the built JavaScript SDK, which `test:interop -- install` and `runtimes` use.
+ * files. It lacks the built JavaScript SDK, which `npm test -- install` and `runtimes` use.
  * @param addBinaries puts `prebuilds` into the copy; none by default
  * @returns the folder of the installed package
  */

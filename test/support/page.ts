@@ -13,7 +13,7 @@ const root = fileURLToPath(new URL('../../', import.meta.url));
 /** A fenced block of a page; CONTRIBUTING.md explains the words behind the three backquotes. */
 export interface Block {
   readonly language: string;
-  /** `stays`, `machine`, `elsewhere`, `by <script>`, or the name of a file. */
+  /** `stays`, `machine`, `elsewhere`, `by suite <name>`, or the name of a file. */
   readonly mark: string;
   readonly text: string;
 }

@@ -1,4 +1,4 @@
-// `checkImage` on the logs that `npm run test:firmware` recorded. The simulator wrote none of their events.
+// `checkImage` on the logs that `npm test -- firmware` recorded. The simulator wrote none of their events.
 import { globSync } from 'node:fs';
 import { expect, it } from 'vitest';
 import { CASES } from '../../support/firmware/cases.js';

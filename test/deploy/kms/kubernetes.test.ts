@@ -20,7 +20,7 @@ import { PolicyService } from '../../support/policy-service.js';
 import { eitherCall } from '../../support/kms/either-call.js';
 
 const NODE = process.env['NODE_ADDRESS'] ?? '';
-if (process.env['KUBECONFIG'] !== '/run/node/kubeconfig') throw new Error('run this with npm run test:cluster');
+if (process.env['KUBECONFIG'] !== '/run/node/kubeconfig') throw new Error('run this with npm test -- cluster');
 const OUTSIDE_PORT = 9000;
 const SERVICE_PORT = 9001;
 const NAME = 'kms.default.svc';

@@ -1,4 +1,4 @@
-// `npm run test:interop -- connect`: the official Connect conformance suite against our listeners. Arguments go to its runner.
+// `npm test -- connect-conformance`: the official Connect conformance suite against our listeners. Arguments go to its runner.
 import { execFileSync, spawnSync } from 'node:child_process';
 import { join } from 'node:path';
 

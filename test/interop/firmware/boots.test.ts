@@ -1,4 +1,4 @@
-// `npm run test:firmware` runs this file (docs/design/testing.md, "Real firmware"). FIRMWARE_RECORD=1 keeps the logs.
+// `npm test -- firmware` runs this file (docs/design/testing.md, "Real firmware"). FIRMWARE_RECORD=1 keeps the logs.
 import { copyFileSync } from 'node:fs';
 import { join } from 'node:path';
 import { expect, it } from 'vitest';

@@ -1,4 +1,4 @@
-// `npm run test:interop -- runtimes [<text in a row> …]`: runs every public entry of the packed packages on each runtime and
+// `npm test -- runtimes [<text in a row> …]`: runs every public entry of the packed packages on each runtime and
 // after each bundler. The table in docs/guides/installing.md must say what happened, cell for cell.
 import assert from 'node:assert/strict';
 import { mkdtempSync, readFileSync, rmSync } from 'node:fs';

@@ -15,7 +15,7 @@ export const SET_UP = 'docs/guides/cloud.md';
 export const OPERATIONS = 'docs/guides/cloud-operations.md';
 export const RECOVERY = 'docs/guides/cloud-recovery.md';
 
-/** The folder of dstack-node 0.7.0, which `npm run test:cloud` builds. */
+/** The folder of dstack-node 0.7.0, which `npm test -- cloud` builds. */
 export const RELEASED = `build/releases/${readFileSync('test/vectors/releases/0.7.0/commit.txt', 'utf8').trim()}`;
 
 export const A_KEY = { key: expect.stringMatching(/^[0-9a-f]{64}$/) };

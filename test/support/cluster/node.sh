@@ -7,7 +7,7 @@ logs=$1
 shift
 
 if [ $$ != 1 ] || [ "$(xargs </proc/self/uid_map)" != '0 0 65536' ] || [ -n "$(ip -o link show up)" ]; then
-  echo 'node.sh runs in private namespaces only: use npm run test:cluster' >&2
+  echo 'node.sh runs in private namespaces only: use npm test -- cluster' >&2
   exit 1
 fi
 

@@ -22,7 +22,7 @@ export class Site {
   constructor() {
     const outside = process.env['OUTER_NETWORK'];
     if (outside === undefined || outside === readlinkSync('/proc/self/ns/net'))
-      throw new Error('these tests mount file systems and filter packets: run them with `npm run test:dependencies`');
+      throw new Error('these tests mount file systems and filter packets: run them with `npm test -- dependencies`');
     this.#folder = mkdtempSync(join(tmpdir(), 'site-'));
     for (const [name, text] of Object.entries(RESOLVER_FILES)) this.write(name, text);
   }

@@ -51,7 +51,7 @@ export class Machine {
   #running: { readonly pid: number; readonly off: Promise<unknown> } | undefined;
 
   constructor(options: MachineOptions) {
-    if (!existsSync(SITE)) throw new Error('machines run in private namespaces only: use npm run test:machine');
+    if (!existsSync(SITE)) throw new Error('machines run in private namespaces only: use npm test -- machine');
     this.#options = options;
     this.hostname = `${options.name}.example.com`;
     this.#folder = join(SITE, 'machines', options.name);

@@ -8,7 +8,7 @@ root=$1 images=$2
 shift 2
 
 if [ $$ != 1 ] || [ "$(xargs </proc/self/uid_map)" != '0 0 65536' ] || [ -n "$(ip -o link show up)" ]; then
-  echo 'site.sh runs in private namespaces only: use npm run test:machine' >&2
+  echo 'site.sh runs in private namespaces only: use npm test -- machine' >&2
   exit 1
 fi
 

@@ -12,7 +12,7 @@ export const STUB_SINCE = {
   noKernelEvent: 258,
 } as const;
 
-/** The newest stub that `npm run test:firmware` has booted. */
+/** The newest stub that `npm test -- firmware` has booted. */
 export const NEWEST_TESTED_STUB = 262;
 
 /** In the order of their events, each with the first stub that measures it into RTMR2. */

@@ -1,4 +1,4 @@
-// `npm run test:interop -- rust-libraries`. Compiling the crates takes minutes, so CI does not run it.
+// `npm test -- rust-libraries`. Compiling the crates takes minutes, so CI does not run it.
 import { join } from 'node:path';
 import { run } from '../../process.mjs';
 import { startSystem } from '../../system.mjs';
