@@ -1,11 +1,10 @@
-// `npm run test:dependencies [-- <vitest's arguments>]`: runs test/dependencies in private namespaces, whose only network is
-// loopback. Exits with status 77 on a machine that does not allow that.
+// `npm test -- dependencies [<vitest's arguments>]`: runs test/dependencies in private namespaces, whose only network is
+// loopback.
 import { spawnSync } from 'node:child_process';
 import { existsSync, readlinkSync } from 'node:fs';
 import { dirname, join } from 'node:path';
-import { fail } from './machine/cache.ts';
+import { fail, kernelLacks } from './machine/cache.ts';
 
-const NOT_POSSIBLE = 77;
 /** Programs, with their Debian packages. */
 const NEEDED = {
   unshare: 'util-linux',
@@ -35,9 +34,6 @@ function inNamespaces(script: string, ...args: string[]): number {
   return spawnSync('unshare', command, { stdio: 'inherit', env }).status ?? 1;
 }
 
-if (inNamespaces(PROBE) !== 0) {
-  console.error('NOT RUN: these tests need user and network namespaces, with nftables and /dev/fuse in them');
-  process.exit(NOT_POSSIBLE);
-}
+if (inNamespaces(PROBE) !== 0) kernelLacks('user and network namespaces with nftables and /dev/fuse in them');
 const vitest = ['node_modules/vitest/vitest.mjs', 'run', '--mode', 'dependencies', ...process.argv.slice(2)];
 process.exit(inNamespaces('"$@"', process.execPath, ...vitest));

@@ -14,6 +14,12 @@ export function fail(problem: string): never {
   process.exit(1);
 }
 
+/** `.ci/run` takes this exit status for the only excuse of a suite that did not run. */
+export function kernelLacks(feature: string): never {
+  console.error(`NOT RUN: the kernel lacks ${feature}`);
+  process.exit(77);
+}
+
 export function run(program: string, ...args: string[]): void {
   const { status, error } = spawnSync(program, args, { stdio: ['ignore', 2, 2] });
   if (status !== 0) fail(`${program} ${args.at(-1)} failed: ${error?.message ?? `status ${status}`}`);

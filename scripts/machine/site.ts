@@ -5,7 +5,7 @@ import { existsSync, mkdirSync, readdirSync, readFileSync, writeFileSync } from 
 import { join } from 'node:path';
 import type { Duplex } from 'node:stream';
 import { setTimeout as delay } from 'node:timers/promises';
-import { fail, machineParts } from './cache.ts';
+import { fail, kernelLacks, machineParts } from './cache.ts';
 
 const PREFIX = 'dstack-machines-';
 /** Debian's package for each program. */
@@ -22,11 +22,12 @@ const PATH = `${process.env['PATH']}:/usr/sbin:/sbin`;
 /** The cgroup of the site that the process `pid` has started. */
 export function cgroupOf(pid: number): string {
   const mounted = /^\S+ (\S+) cgroup2 /m.exec(readFileSync('/proc/self/mounts', 'utf8'))?.[1];
-  return join(mounted ?? fail('test machines need a mounted cgroup2 file system'), `${PREFIX}${pid}`);
+  return join(mounted ?? kernelLacks('a mounted cgroup2 file system'), `${PREFIX}${pid}`);
 }
 
 export function requireTools(more: Readonly<Record<string, string>> = {}): void {
   if (process.getuid?.() !== 0) fail('test machines need root, to map users into their namespace');
+  if (spawnSync('unshare', ['--user', 'true']).status === 1) kernelLacks('user namespaces');
   process.env['PATH'] = PATH;
   const missing = Object.entries({ ...NEEDED, ...more })
     .filter(([program]) => !PATH.split(':').some((folder) => existsSync(join(folder, program))))
@@ -63,7 +64,7 @@ export async function runInSite(command: readonly string[]): Promise<number> {
   try {
     const shell = child.stdio[3] as Duplex;
     await Promise.race([once(shell, 'data'), ended]);
-    if (child.exitCode !== null) throw new Error('test machines need a kernel that allows user namespaces');
+    if (child.exitCode !== null) throw new Error('the namespaces of the test machines ended at their start');
     writeFileSync(join(cgroup, 'cgroup.procs'), String(child.pid));
     for (const map of ['uid_map', 'gid_map']) writeFileSync(`/proc/${child.pid}/${map}`, '0 0 65536');
     shell.end('\n');
