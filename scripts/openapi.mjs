@@ -1,11 +1,12 @@
 #!/usr/bin/env node
 // Writes openapi/: what each listener speaks on its prpc paths and plain URLs, from the proto files and the rows in
-// the handlers. Run it after a build.
+// the handlers. Also writes the catalogue of the listeners' hints. Run it after a build.
 import { execFileSync } from 'node:child_process';
-import { mkdirSync, writeFileSync } from 'node:fs';
+import { mkdirSync, readFileSync, writeFileSync } from 'node:fs';
 import { join } from 'node:path';
 import { createFileRegistry, fromBinary } from '@bufbuild/protobuf';
 import { FileDescriptorSetSchema } from '@bufbuild/protobuf/wkt';
+import { SpiffeWorkloadAPI } from '../dist/gen/spiffe/workload/workload_pb.js';
 import { GUEST_API_MOUNTS, guestMounts, TAPPD_MOUNTS, workerMounts } from '../dist/src/guest-agent/handlers/mounts.js';
 import { openapiUrl } from '../dist/src/http/rest/openapi-url.js';
 import { adminService } from '../dist/src/kms/handlers/admin.js';
@@ -23,6 +24,7 @@ import { workerService } from '../dist/src/guest-agent/handlers/worker.js';
 import { workerV1Service } from '../dist/src/guest-agent/handlers/worker-v1.js';
 import { VERIFIER_MOUNTS, verifierService } from '../dist/src/verifier/handlers/verifier.js';
 import { openapiDocument } from './openapi/document.mjs';
+import { hintsCatalogue } from './openapi/hints.mjs';
 import { root } from './setup.mjs';
 
 /** The rows are only read, never called. */
@@ -34,6 +36,7 @@ const LISTENERS = {
     description: 'The socket that applications mount, `/var/run/dstack.sock`.',
     served: together(guestAgentService(NOTHING), guestV1Service(NOTHING)),
     mounts: guestMounts({ hasTdx: true }),
+    withoutPrpc: [{ mount: null, service: SpiffeWorkloadAPI }],
   },
   tappd: {
     title: 'dstack guest agent, older socket',
@@ -91,8 +94,13 @@ function commentedProtos() {
 const folder = join(root, 'openapi');
 mkdirSync(folder, { recursive: true });
 const comments = commentedProtos();
-for (const [name, listener] of Object.entries(LISTENERS)) {
+const described = {};
+for (const [name, { withoutPrpc = [], ...listener }] of Object.entries(LISTENERS)) {
   const served = together(listener.served, urls(openapiUrl(name)));
-  const text = `${JSON.stringify(openapiDocument({ ...listener, served }, comments), null, 2)}\n`;
-  writeFileSync(join(folder, `${name}.json`), text);
+  const document = openapiDocument({ ...listener, served }, comments);
+  writeFileSync(join(folder, `${name}.json`), `${JSON.stringify(document, null, 2)}\n`);
+  described[name] = { mounts: [...listener.mounts, ...withoutPrpc], paths: document.paths };
 }
+// An unchanged file keeps its time, so that nothing is compiled again.
+const [catalogue, text] = [join(root, 'src/http/hints/catalogue.ts'), hintsCatalogue(described)];
+if (readFileSync(catalogue, 'utf8') !== text) writeFileSync(catalogue, text);

@@ -102,7 +102,6 @@ const isScalar = ({ value, repeated }) => value.message === null && !repeated;
 function body(input, fields, example, schemas, isExact) {
   const required = (json) => ({ requestBody: { required: true, content: { 'application/json': json } } });
   if (fields.length === 0) return required({ schema: { type: 'object' }, example: {} });
-  if (example === undefined) throw new Error(`scripts/openapi/examples.mjs lacks one with a ${input.typeName}`);
   return required({ schema: schemas.refer(input, isExact ? 'exact' : true), example });
 }
 

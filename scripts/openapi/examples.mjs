@@ -1,4 +1,5 @@
-// One request for each method with fields, by procedure. test/app/openapi.test.ts sends them all to running services.
+// The requests that the OpenAPI files show, by procedure. A method needs none.
+// test/app/openapi.test.ts sends them all to running services.
 const REPORT_DATA = '1234deadbeef';
 const CERTIFICATE = { subject: 'app.example', alt_names: ['app.example'], usage_server_auth: true };
 const PUBLIC_KEY = '02c53a10a891f3c5d599539056edcfa080555ac975cae78e59b5d519dcdaf03389';

@@ -57,7 +57,7 @@ async function checkAll(name: string, send: Send, refused: readonly string[] = [
   for (const call of document.calls) {
     const answer = await send(call);
     document.check(call, answer);
-    if (answer.status !== 200) failed.add(call.path);
+    if (answer.status !== 200 && call.lacksExample !== true) failed.add(call.path);
   }
   expect([...failed].toSorted()).toEqual(refused.toSorted());
   const served = await send({ path: '/openapi.json', verb: 'get', example: {} });

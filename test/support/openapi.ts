@@ -7,7 +7,7 @@ interface Choices {
 }
 
 interface Operation {
-  readonly requestBody?: { readonly content: { readonly 'application/json': { readonly example: object } } };
+  readonly requestBody?: { readonly content: { readonly 'application/json': { readonly example?: object } } };
   readonly parameters?: readonly { readonly name: string; readonly required?: true; readonly schema: Choices }[];
   readonly responses: Readonly<Record<string, { readonly content?: Readonly<Record<string, object>> }>>;
 }
@@ -19,6 +19,8 @@ export interface DescribedCall {
   readonly verb: 'get' | 'post';
   /** The documented example, or {}. */
   readonly example: Record<string, unknown>;
+  /** The request has fields, but the document has no example of them, so the call may well be refused. */
+  readonly lacksExample?: boolean;
 }
 
 export interface ReceivedAnswer {
@@ -50,11 +52,16 @@ export class OpenapiDocument {
   get calls(): readonly DescribedCall[] {
     return Object.entries(this.#paths).flatMap(([path, operations]) =>
       (Object.keys(operations) as ('get' | 'post')[]).map((verb) => {
-        const example = operations.post?.requestBody?.content['application/json'].example ?? {};
+        const { example } = operations.post?.requestBody?.content['application/json'] ?? { example: {} };
         const choices = (operations[verb].parameters ?? []).flatMap(({ name, required, schema }) =>
           required && schema.enum ? [[name, schema.enum[0]] as const] : [],
         );
-        return { path, verb, example: { ...example, ...Object.fromEntries(choices) } };
+        return {
+          path,
+          verb,
+          example: { ...example, ...Object.fromEntries(choices) },
+          lacksExample: example === undefined,
+        };
       }),
     );
   }

@@ -1,4 +1,4 @@
-// Written by `npx vitest run hints-catalogue -u` from the mounts and the protos. Do not edit.
+// Written by `npm run gen` from the mounts and the protos. Do not edit.
 
 /** Listener, service, prpc mount and calls. Names only, so that no process loads the descriptors of another. */
 // oxfmt-ignore

@@ -13,6 +13,7 @@ import { readHex } from '../../../src/lib/encoding/hex.js';
 import { deriveAuthority } from '../../../src/kms/identity/trust-domain.js';
 import { createChallenge } from '../../../src/kms/identity/challenge.js';
 import { rootEpochHash } from '../../../src/kms/keys/keyring.js';
+import { RELEASING_METHODS } from '../../../src/kms/release/release-log.js';
 import { generateRootKeys, storedKeySet } from '../../../src/kms/roots/generate-keys.js';
 import { makeClientCertificate } from '../../../src/client/temp-ca-certificate.js';
 import type { TcbVerdict } from '../../../src/simulator/tdx/tdx-collateral.js';
@@ -27,23 +28,17 @@ import { sparePort } from '../../../src/cli/dev/free-port.js';
 import { TlsClient } from '../../support/tls-client.js';
 import { openWindow } from '../../support/kms/admin-client.js';
 
-/** Every other method. The key of the temporary CA is public by design. */
-const RELEASES_NOTHING = {
-  KMS: 'GetAppEnvEncryptPubKey GetSealedEnvPubKey GetMeta GetTempCaCert GetIdentityBundle GetSessionEvidence GetSessionChallenge BindSession ExchangeEpochs',
-  ReadOnly: 'GetMeta GetAppEnvEncryptPubKey GetSealedEnvPubKey',
-  Admin:
-    'ClearImageCache GetStatus Acknowledge Reload Drain ListRefusals SetHandoverWindow ListRootEpochs CheckAppEpoch ListApplications CreateRootEpoch FetchRootEpochs DiscardRootEpoch RollBackEpoch ReadAuditLog GetSessionEvidence GetSessionChallenge BindSession',
-  Onboard: 'Bootstrap Onboard GetAttestationInfo GetRestoreKey SubmitShare GetSetupStatus Finish',
-};
-
-it('every method of a KMS has a row in the table, or is known to release nothing', () => {
-  const served = [KMS, ReadOnly, Admin, Onboard].flatMap(({ name, methods }) =>
-    methods.map((method) => `${name}.${method.name}`),
+it('every method that records a release, or whose response has a key, a certificate or a token, has a row in the table', () => {
+  const isGiven = /^(?!public_key$)(\w+_)?(keys?|tokens?|certificate(_chain)?)$/;
+  const giving = [KMS, ReadOnly, Admin, Onboard].flatMap(({ name, methods }) =>
+    methods
+      .filter(
+        (method) => method.name in RELEASING_METHODS || method.output.fields.some((one) => isGiven.test(one.name)),
+      )
+      .map((method) => `${name}.${method.name}`),
   );
-  const harmless = Object.entries(RELEASES_NOTHING).flatMap(([service, names]) =>
-    names.split(' ').map((name) => `${service}.${name}`),
-  );
-  expect(served.toSorted()).toEqual([...Object.keys(RELEASING), ...harmless].toSorted());
+  // The key of the temporary CA is public by design.
+  expect(giving.filter((method) => !(method in RELEASING))).toEqual(['KMS.GetTempCaCert']);
 });
 
 const RELEASED = 'released';

@@ -8,6 +8,7 @@ import { type InGroup, statedByMethod } from '../../../src/guest-agent/handlers/
 import { SOCKET_GROUPS } from '../../../src/guest-agent/handlers/socket-groups.js';
 import type { WORKER_ROWS } from '../../../src/guest-agent/handlers/worker.js';
 import type { WORKER_V1_ROWS } from '../../../src/guest-agent/handlers/worker-v1.js';
+import { RELEASED_PROTOS } from '../../support/released-protos.js';
 
 type Needed<Row> = { [Key in keyof Row]-?: object extends Pick<Row, Key> ? never : Key }[keyof Row];
 
@@ -27,8 +28,10 @@ describe('a row of the agent', () => {
   });
 });
 
-it('the groups of limited sockets have these methods', () => {
-  expect(Object.fromEntries(SOCKET_GROUPS)).toEqual({
+it('the released methods stay in their groups of limited sockets', () => {
+  const released = [...RELEASED_PROTOS].flatMap((type) => (type.kind === 'service' ? type.methods : []));
+  const isPinned = (method: string): boolean => method === 'metrics' || released.some(({ name }) => name === method);
+  expect(Object.fromEntries([...SOCKET_GROUPS].map(([group, methods]) => [group, methods.filter(isPinned)]))).toEqual({
     'insecure-evidence': ['Info', 'Version', 'Attest', 'AttestGpu', 'GetAttestation', 'GetQuote', 'GpuInfo'],
     challenge: ['Info', 'Version', 'Attest'],
     certificates: ['Info', 'Version', 'GetTlsKey', 'IssueCert'],

@@ -3,6 +3,7 @@ import { describe, expect, it } from 'vitest';
 import { KMS } from '../../../gen/dstack/kms/v1/kms_pb.js';
 import { Onboard } from '../../../gen/dstack/kms/v1/onboard_pb.js';
 import { type KmsDependencies, kmsService } from '../../../src/kms/handlers/kms.js';
+import { RELEASING_METHODS } from '../../../src/kms/release/release-log.js';
 import { type OnboardDependencies, onboardService } from '../../../src/onboard/handlers/onboard.js';
 
 const methods = (service: DescService): string[] =>
@@ -16,15 +17,14 @@ describe('the KMS', () => {
     expect([...access.keys()].sort()).toEqual([...methods(KMS), 'plain/health', 'plain/metrics', 'plain/ready'].sort());
   });
 
-  it('lets nobody without evidence at a key', () => {
-    const attested = [...access].filter(([, { kind }]) => kind === 'attested').map(([procedure]) => procedure);
-    expect(attested.sort()).toEqual(named(['BindSession', 'GetAppKey', 'GetKey', 'GetKmsKey', 'GetSessionChallenge']));
+  it('lets nobody without evidence at a key or a session', () => {
+    const keys = Object.entries(RELEASING_METHODS).filter(([, operation]) => operation !== 'app_get_cert');
+    for (const procedure of named([...keys.map(([name]) => name), 'BindSession', 'GetSessionChallenge']))
+      expect(access.get(procedure)?.kind, procedure).toBe('attested');
   });
 
   it('counts as attestation requests what gives away keys and certificates', () => {
-    expect([...releasing].sort()).toEqual(
-      named(['GetAppKey', 'GetKey', 'GetKmsKey', 'IssueJwtSvid', 'IssueSvid', 'SignCert']),
-    );
+    expect([...releasing].sort()).toEqual(named(Object.keys(RELEASING_METHODS)).sort());
   });
 });
 
