@@ -2,17 +2,25 @@
 // needs generated clients, so `go vet` runs where they are built (`npm test -- interop`).
 import { execFileSync, spawnSync } from 'node:child_process';
 import { readFileSync } from 'node:fs';
-import { dirname, join } from 'node:path';
+import { dirname, join, matchesGlob } from 'node:path';
 
-/** Files of this release are older than these checks, and exempt from those that they do not pass. */
-const RELEASE = 'c473e3a';
+/** These scripts have no types. Take one out when you give it some, and add none. */
+const UNTYPED = [
+  'bin/{current-node,dstack,dstack-guest-agent,start}.mjs',
+  'scripts/{bench,container,image,installed-folder,native-compile,openapi,package-files,reached-files,setup,start}.mjs',
+  'scripts/{build-native,build-page,bundle-services,bundle-verifier,install-native,prebuild-native}.mjs',
+  'scripts/{check-citations,check-file-size,check-links,check-test-layout,fuzz,fuzz-native}.mjs',
+  'scripts/{test-interop,test-nodes,test-peer,third-party-licenses,threads,write-revision}.mjs',
+  'scripts/openapi/{document,examples,plain-urls,schemas}.mjs',
+  'scripts/precompiled/{compile,start}.cjs',
+  'sdk/typescript/build.mjs',
+  'web/{agent/page,onboard/machine,onboard/page,parts,verifier/verifier}.js',
+];
 const PYTHON_TOOLS = ['ruff==0.17.8', 'mypy==2.5.0'];
 
 process.chdir(dirname(import.meta.dirname));
 const git = (...args: string[]): string[] => execFileSync('git', args, { encoding: 'utf8' }).split('\n');
-const exempt = new Set(git('ls-tree', '-r', '--name-only', RELEASE));
 const all = git('ls-files', '--cached', '--others', '--exclude-standard');
-const added = all.filter((file) => !exempt.has(file));
 const isSource = (file: string): boolean => !/^(test|gen)\//.test(file);
 const isPython = (file: string): boolean => file.endsWith('.py');
 
@@ -29,17 +37,19 @@ function run(command: string, ...args: string[]): void {
 const venv = 'build/lint';
 run('python3', '-m', 'venv', venv);
 run(join(venv, 'bin/pip'), 'install', '--quiet', '--disable-pip-version-check', ...PYTHON_TOOLS);
-if (added.some(isPython)) run(join(venv, 'bin/ruff'), 'check', '--no-cache', ...added.filter(isPython));
+run(join(venv, 'bin/ruff'), 'check', '--no-cache', ...all.filter(isPython));
 const typed = all.filter((file) => isPython(file) && isSource(file));
 run(join(venv, 'bin/mypy'), '--strict', '--ignore-missing-imports', '--cache-dir', 'build/mypy', ...typed);
 
-// The crates that the trials of libraries use take minutes to check.
-for (const manifest of all.filter((file) => /(?<!libraries\/rust)\/Cargo\.toml$/.test(file))) {
-  const hasNewCode = added.some((file) => file.startsWith(`${dirname(manifest)}/`) && file.endsWith('.rs'));
+// The crates in test/interop need a packed SDK, or other people's crates that take minutes to check.
+for (const manifest of all.filter((file) => file.endsWith('/Cargo.toml') && !file.startsWith('test/interop/'))) {
   const options = ['--quiet', '--all-targets', '--target-dir', 'build/clippy', '--manifest-path', manifest];
-  if (isSource(manifest) || hasNewCode) run('cargo', 'clippy', ...options, '--', '--deny', 'warnings');
+  run('cargo', 'clippy', ...options, '--', '--deny', 'warnings');
 }
 
-for (const script of added.filter((file) => /\.[cm]?js$/.test(file) && isSource(file)))
-  if (!/^\/\/ @ts-check$/m.test(readFileSync(script, 'utf8')))
+for (const script of all.filter((file) => /\.[cm]?js$/.test(file) && isSource(file)))
+  if (
+    !UNTYPED.some((pattern) => matchesGlob(script, pattern)) &&
+    !/^\/\/ @ts-check$/m.test(readFileSync(script, 'utf8'))
+  )
     fail(`${script} needs "// @ts-check", or to be TypeScript`);
