@@ -10,14 +10,13 @@ const LEFT_OUT = ['scripts', 'dist'];
 
 /**
  * Lays a built checkout out as npm installs it, with fresh bundles of its commands. The checkout is not changed.
- * @returns a folder in `directory`; the checkout itself for 0.2.0 and earlier, whose packages had no bundles
+ * @returns a folder in `directory`
  */
 export async function installedPackage(path: string, directory: string): Promise<string> {
   const checkout = resolve(path);
   if (!existsSync(join(checkout, 'dist/src/bin/dstack.js')))
     throw new Error(`${path} is not a built checkout: it has no dist/src/bin/dstack.js`);
   const bundler = join(checkout, 'scripts/bundle-commands.mjs');
-  if (!existsSync(bundler)) return checkout;
   const folder = mkdtempSync(join(directory, 'package-'));
   for (const name of COPIED) cpSync(join(checkout, name), join(folder, name), { recursive: true });
   for (const name of readdirSync(checkout))

@@ -55,7 +55,7 @@ const { values, positionals } = parseArgs({
     against: {
       type: 'string',
       description:
-        'another built checkout: for --traffic, --overload, --dead-address, --lean, --start and --verify-command; without them, instead: prpc beside that checkout',
+        'another built checkout: for --traffic, --overload, --dead-address, --lean and --verify-command; without them, instead: prpc beside that checkout',
     },
     'quote-storm': {
       type: 'boolean',
@@ -97,11 +97,6 @@ const { values, positionals } = parseArgs({
       default: false,
       description: 'instead: three replicas and their agents through outages and a rotation',
     },
-    start: {
-      type: 'boolean',
-      default: false,
-      description: 'instead: the first `npm start`, and a second `dstack dev`',
-    },
     image: { type: 'boolean', default: false, description: 'instead: start and memory of the folder for OS images' },
     clients: {
       type: 'string',
@@ -136,8 +131,7 @@ const clients = Number(values.clients ?? (values.fleet ? 500 : values.site ? 1_0
 if (!Number.isInteger(clients) || clients < 1) throw new Error('--clients must be a whole number above 0');
 const memorySeconds = values.memory ? Number(values.seconds ?? 60) : null;
 // Every server would load these certificates, which costs memory. None of them has anything but loopback to reach.
-// npm may need them for its registry.
-if (!values.start) delete process.env['NODE_EXTRA_CA_CERTS'];
+delete process.env['NODE_EXTRA_CA_CERTS'];
 const directory = mkdtempSync(join(tmpdir(), 'dstack-bench-'));
 process.once('exit', () => rmSync(directory, { recursive: true, force: true }));
 // Exits through 'exit', whose handler stops every process that was started.
@@ -174,7 +168,6 @@ else if (values.capacity)
     machines: clients,
     idleSeconds: Number(values.seconds ?? 30),
   });
-else if (values.start) await (await import('./first-start.js')).benchStart(directory, values.against);
 else if (values['verify-command'])
   await (await import('./verify-command.js')).benchVerifyCommand(directory, values.against ?? null, seconds);
 else if (values.verify && values.memory) await (await import('./verify-service.js')).benchServiceMemory();

@@ -1,6 +1,6 @@
 // `npm run bench -- --traffic`: one agent and one KMS under all their frequent calls, beside those of another checkout.
 import { execFileSync } from 'node:child_process';
-import { readFileSync, realpathSync } from 'node:fs';
+import { realpathSync } from 'node:fs';
 import { join } from 'node:path';
 import { installedPackage } from '../installed-package.js';
 import { type LeanSite, leanSite } from '../lean-kms.js';
@@ -21,8 +21,6 @@ interface Call<S> {
 }
 
 const NO_DEARER = 1.1;
-/** Against 0.4.0, which loaded a second HTTP client. */
-const LEAN_MEMORY = 0.95;
 
 function agentCalls(bareHttp2: Server): Call<Server>[] {
   const prpc =
@@ -91,7 +89,7 @@ export async function benchLeanKms(directory: string, against: string | null, se
       execFileSync(process.execPath, ['--input-type=module', '-e', write, folder], { cwd });
       kmss.push(await site.startKms(folder));
     }
-    await measure('KMS', kmss, KMS_CALLS, seconds, against !== null && isRelease04(against) ? LEAN_MEMORY : NO_DEARER);
+    await measure('KMS', kmss, KMS_CALLS, seconds);
     if (against === null) await measureWithoutIds(site, join(directory, 'lean-0'), seconds);
   } finally {
     servers.stop();
@@ -114,18 +112,12 @@ async function measureWithoutIds(site: LeanSite, folder: string, seconds: number
   }
 }
 
-function isRelease04(checkout: string): boolean {
-  const { version } = JSON.parse(readFileSync(join(checkout, 'package.json'), 'utf8')) as { version: string };
-  return version.startsWith('0.4.');
-}
-
 /** @param servers ours, then that of the other checkout if there is one */
 async function measure<S extends { readonly pid: number }>(
   service: keyof typeof MAX_MIB,
   servers: readonly S[],
   calls: readonly Call<S>[],
   seconds: number,
-  memoryRatio = NO_DEARER,
 ): Promise<void> {
   const rows = calls.map(({ load, bare }) =>
     [...servers, ...(bare ? [bare.server] : [])].map((server) => ({ pid: server.pid, load: load(server) })),
@@ -148,7 +140,7 @@ async function measure<S extends { readonly pid: number }>(
     print({
       name: `highest memory, ${service}`,
       value: Math.max(...ours) / Math.max(...other),
-      atMost: memoryRatio,
+      atMost: NO_DEARER,
       detail: `${mib(ours, 100)} : ${mib(other, 100)} MiB`,
     });
 }
