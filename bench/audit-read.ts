@@ -13,7 +13,7 @@ import type { Workspace } from '../src/cli/dev/workspace.js';
 import { AuditLog } from '../src/kms/audit/audit-log.js';
 import { lastReleases } from '../src/kms/audit/read-log.js';
 import { SegmentFiles } from '../src/kms/audit/segment-files.js';
-import { AuditKeys } from '../src/kms/status/log-checkpoint.js';
+import { AuditKeys } from '../src/kms/audit/log-checkpoint.js';
 import { lockIfPossible } from '../src/kms/store/open-key-store.js';
 import { K256Key } from '../src/lib/crypto/sign-message.js';
 import { hex } from '../src/lib/encoding/hex.js';

@@ -71,6 +71,20 @@ function* forbiddenImportsOfCommands(graph: Graph): Generator<string> {
   }
 }
 
+/** A folder of src/kms may import the folders in the rows before its own. */
+function* forbiddenImportsOfKms(graph: Graph): Generator<string> {
+  const folders = tableOf('| folder of `src/kms` |').map(([cell = []]) => `src/kms/${cell[0]}/`);
+  const rankOf = (path: string): number => folders.findIndex((folder) => path.startsWith(folder));
+  for (const [file, targets] of graph) {
+    if (!file.startsWith('src/kms/')) continue;
+    const rank = rankOf(file);
+    if (rank < 0) yield `${file}: ARCHITECTURE.md has no row for its folder`;
+    else
+      for (const target of targets)
+        if (rankOf(target) > rank) yield `${file} imports ${target}, whose row does not come before its own`;
+  }
+}
+
 function* cycles(graph: Graph): Generator<string> {
   const seen = new Set<string>();
   function* visit(file: string, path: readonly string[]): Generator<string> {
@@ -84,6 +98,11 @@ function* cycles(graph: Graph): Generator<string> {
 
 const files = globSync('src/**/*.ts', { cwd: root }).toSorted();
 const imports: Graph = new Map(files.map((file) => [file, importsOf(file)]));
-const problems = [...forbiddenImports(imports), ...forbiddenImportsOfCommands(imports), ...cycles(imports)];
+const problems = [
+  ...forbiddenImports(imports),
+  ...forbiddenImportsOfCommands(imports),
+  ...forbiddenImportsOfKms(imports),
+  ...cycles(imports),
+];
 for (const problem of problems) console.error(problem);
 process.exitCode = problems.length === 0 ? 0 : 1;

@@ -9,7 +9,8 @@ export interface Area {
 export const KEY_AREAS: Readonly<Record<string, Area>> = {
   admission: {
     sources: [
-      'src/kms/admission/{admit,caller-boot-info,denial,gpu-boot-record,launch-ticket,release-gate,snp-minimum}.ts',
+      'src/kms/admission/{admit,caller-boot-info,gpu-boot-record,launch-ticket}.ts',
+      'src/kms/authorization/{denial,release-gate,snp-minimum}.ts',
       'src/kms/{self/own-verdict,self/self-authorization,admission/session-binding}.ts',
       'src/http/caller/identify-caller.ts',
       'src/attestation/ra-tls/{sent-evidence,session}.ts',
@@ -17,10 +18,10 @@ export const KEY_AREAS: Readonly<Record<string, Area>> = {
     ],
     tests: [
       'test/attestation/evidence/{boot-info,same-machine}.test.ts',
-      'test/kms/admission/{admit-request,snp-minimum}.test.ts',
+      'test/kms/{admission/admit-request,authorization/snp-minimum}.test.ts',
       'test/http/caller/identify-caller.test.ts',
       'test/attestation/ra-tls/sent-evidence.test.ts',
-      'test/kms/{admission/release-gate,self/self-authorization}.test.ts',
+      'test/kms/{authorization/release-gate,self/self-authorization}.test.ts',
       'test/kms/{admission/admit,self/own-verdict,admission/session-binding}.test.ts',
     ],
   },
@@ -71,7 +72,8 @@ export const KEY_AREAS: Readonly<Record<string, Area>> = {
   },
   epochs: {
     sources: [
-      'src/kms/epochs/{grant-epochs,pinned-epoch,boot-state,own-application,leak-mark,gateway-chains,shown-roots}.ts',
+      'src/kms/epochs/{grant-epochs,pinned-epoch,boot-state,own-application,gateway-chains,shown-roots}.ts',
+      'src/kms/keys/leak-mark.ts',
       'src/kms/epochs/{release-policy,epoch-guard,rollbacks,app-leak,served-epochs}.ts',
     ],
     tests: [
@@ -131,7 +133,7 @@ export const SCORED_AREAS: Readonly<Record<string, Area>> = {
       'test/attestation/appraisal/*.test.ts',
       'test/attestation/verdict/judge-{answer,evidence,parts}.test.ts',
       'test/attestation/{dcap/components-behind,dcap/tcb-rules,nitro/nitro-tpm,sev-snp/relying-party}.test.ts',
-      'test/kms/{admission/nitro-device-id,status/tcb-forecast,admission/verify-image}.test.ts',
+      'test/kms/{admission/nitro-device-id,health/tcb-forecast,admission/verify-image}.test.ts',
     ],
   },
   "Verifier's decisions": {

@@ -10,9 +10,9 @@ import { rawLegacyDeviceId } from '../attestation/evidence/legacy-device-id.js';
 import { rawDeviceId } from '../attestation/evidence/measurements.js';
 import type { VerifiedAttestation } from '../attestation/evidence/verified.js';
 import { withContext } from '../lib/errors/with-context.js';
-import type { AppAuthorizer } from '../kms/admission/app-authorizer.js';
+import type { AppAuthorizer } from '../kms/authorization/app-authorizer.js';
 import { type OwnEvidence, OWN_VIEW, verifyOwnEvidence } from '../kms/self/own-evidence.js';
-import { againstSnpMinimum } from '../kms/admission/snp-minimum.js';
+import { againstSnpMinimum } from '../kms/authorization/snp-minimum.js';
 
 /** Measurements of this machine, for an operator to compare with expected values before it may hold root keys. */
 export interface AttestationInfo {

@@ -3,7 +3,7 @@ import { PolicyError } from '../lib/errors/policy-error.js';
 import { ServiceError } from '../lib/errors/service-error.js';
 import { withContext } from '../lib/errors/with-context.js';
 import type { AdmissionRules } from '../kms/admission/admit.js';
-import { isDenial } from '../kms/admission/denial.js';
+import { isDenial } from '../kms/authorization/denial.js';
 import { OWN_VIEW, type OwnEvidence, ownBootInfo, verifyOwnEvidence } from '../kms/self/own-evidence.js';
 
 /**

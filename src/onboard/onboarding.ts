@@ -6,7 +6,7 @@ import { bootstrapReportData } from '../lib/crypto/report-data.js';
 import { EvidenceSourceError } from '../lib/errors/evidence-source-error.js';
 import { invalidArgument, ServiceError } from '../lib/errors/service-error.js';
 import type { AdmissionRules } from '../kms/admission/admit.js';
-import { assertAdmitsItself } from '../kms/admission/release-gate.js';
+import { assertAdmitsItself } from '../kms/authorization/release-gate.js';
 import { NO_REPORT_DATA } from '../kms/self/own-evidence.js';
 import type { RestoreRecord } from '../kms/backup/restore.js';
 import type { BackedUpKeys } from '../kms/backup/seal.js';

@@ -2,7 +2,7 @@ import type { AppraisalPolicy } from '../attestation/appraisal/policy.js';
 import type { VerifiedAttestation } from '../attestation/evidence/verified.js';
 import { Recent } from '../lib/async/recent.js';
 import { messageChain } from '../lib/errors/base.js';
-import { isDenial } from '../kms/admission/denial.js';
+import { isDenial } from '../kms/authorization/denial.js';
 import { ownBootInfo, verifyOwnEvidence } from '../kms/self/own-evidence.js';
 import { type AttestationInfo, type AttestationInfoDependencies, describeMachine } from './attestation-info.js';
 

@@ -3,7 +3,14 @@ import type { DatabaseAddress } from './database/database-url.js';
 import { type NewestRevision, NO_POLICY_YET, type PolicyTable } from './database/policy-table.js';
 import { mayDescendFrom } from '../kms/policy/file/lineage.js';
 import { POLICY_FORMAT } from '../kms/policy/file/policy-format.js';
-import { goesBack, lackOf, NO_REVISION, recoveryAdvice, type Revision, revisionOf } from '../kms/policy/revision.js';
+import {
+  goesBack,
+  lackOf,
+  NO_REVISION,
+  recoveryAdvice,
+  type Revision,
+  revisionOf,
+} from '../kms/authorization/revision.js';
 import type { Concern } from '../kms/policy/webhook/service-concerns.js';
 import { withTimeLimit } from '../lib/async/time-limit.js';
 import { readJson } from '../lib/encoding/json.js';

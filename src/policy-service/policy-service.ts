@@ -7,7 +7,7 @@ import { listenTls } from '../http/listen/tls.js';
 import { createRequestHandler } from '../http/request-handler.js';
 import { metricsUrl } from '../http/rest/metrics-url.js';
 import { urls } from '../http/rpcs.js';
-import { certificatesIn, defaultCas, endingOf, pathOf } from '../kms/endings/tls-chain.js';
+import { certificatesIn, defaultCas, endingOf, pathOf } from '../kms/health/tls-chain.js';
 import { type DatabaseAddress, isDatabaseUrl, readDatabaseUrl } from './database/database-url.js';
 import { unusableFor } from '../kms/policy/kms-policy.js';
 import { isLoopback } from '../lib/encoding/loopback.js';

@@ -1,5 +1,5 @@
 import type { PolicySource } from '../kms/policy/file/file-policy.js';
-import type { Revision } from '../kms/policy/revision.js';
+import type { Revision } from '../kms/authorization/revision.js';
 import type { Concern } from '../kms/policy/webhook/service-concerns.js';
 
 /** The policy at one moment. A whole answer comes from one of these. */

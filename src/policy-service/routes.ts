@@ -1,7 +1,7 @@
 import { z } from 'zod';
 import { PLATFORM_NAMES, type TeeVariant } from '../attestation/tee-variant.js';
 import type { PlainRequest, PlainResponse, PlainRoute } from '../http/rest/plain-route.js';
-import { readRevision, REMEMBERED_MEMBER, SEEN_HEADER } from '../kms/policy/revision.js';
+import { readRevision, REMEMBERED_MEMBER, SEEN_HEADER } from '../kms/authorization/revision.js';
 import { type Question, ServedFile } from './served-file.js';
 import { FILE_CALLS } from '../kms/policy/webhook/webhook-calls.js';
 import type { Concern } from '../kms/policy/webhook/service-concerns.js';

@@ -1,5 +1,5 @@
 import { databaseServers } from './database/database-servers.js';
-import { ServerWatch } from '../kms/endings/server-watch.js';
+import { ServerWatch } from '../kms/health/server-watch.js';
 import type { DatabaseAddress } from './database/database-url.js';
 import { type Concern, ENDING_SUBJECTS, isOfService } from '../kms/policy/webhook/service-concerns.js';
 import type { Log } from '../lib/log/log.js';

@@ -4,7 +4,7 @@ import { getCACertificates, setDefaultCACertificates } from 'node:tls';
 import { describe, expect, it, onTestFinished } from 'vitest';
 import { tryPolicy } from '../../src/cli/kms/check/policy.js';
 import { completedConfig } from '../support/kms/completed-config.js';
-import { pinWarnings } from '../../src/kms/config/pinned-cas.js';
+import { pinWarnings } from '../../src/kms/health/pin-endings.js';
 import { probeWebhook } from '../../src/kms/policy/webhook/probe-webhook.js';
 import { hex } from '../../src/lib/encoding/hex.js';
 import { messageChain } from '../../src/lib/errors/base.js';

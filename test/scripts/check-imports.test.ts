@@ -40,7 +40,7 @@ it('enforces the table of ARCHITECTURE.md by resolved path', () => {
     'guest-agent/a.ts': `import '../kms/admit.js'; import '../http/client/client.js';`,
     'kms/release/a.ts': `import '../../http/call.js'; import '@connectrpc/connect'; import 'node:crypto'; import '../policy/b.js';`,
     'kms/handlers/a.ts': `import '../../http/call.js'; import '../policy/b.js'; import '../../onboard/join.js';`,
-    'policy-service/a.ts': `import '../kms/policy/revision.js'; import '../kms/keys/keyring.js';`,
+    'policy-service/a.ts': `import '../kms/policy/a.js'; import '../kms/keys/keyring.js';`,
     'unlisted/handlers/a.ts': '',
   });
   expect(problems).toEqual([
@@ -53,6 +53,7 @@ it('enforces the table of ARCHITECTURE.md by resolved path', () => {
     'src/kms/release/a.ts may not import src/kms/policy/b.ts (ARCHITECTURE.md)',
     'src/policy-service/a.ts may not import src/kms/keys/keyring.ts (ARCHITECTURE.md)',
     'src/unlisted/handlers/a.ts: ARCHITECTURE.md has no row for unlisted',
+    'src/kms/release/a.ts imports src/kms/policy/b.ts, whose row does not come before its own',
   ]);
 });
 
@@ -98,5 +99,20 @@ it('refuses an upward import even if the table allows it', () => {
   const page = PAGE.replace('| `audit` | ', '| `audit` | `dev`, ');
   expect(check({ 'cli/audit/a.ts': `import '../dev/a.js';` }, page).problems).toEqual([
     'src/cli/audit/a.ts imports src/cli/dev/a.ts, whose row does not come before its own',
+  ]);
+});
+
+it('gives each folder of the KMS a row, and lets none import upward', () => {
+  const { problems } = check({
+    'kms/a.ts': '',
+    'kms/epochs/a.ts': `import './b.js'; import '../keys/a.js'; import type { A } from '../admission/a.js';`,
+    'kms/policy/file/a.ts': `import '../a.js'; await import('../../status/a.js');`,
+    'kms/unlisted/a.ts': '',
+  });
+  expect(problems).toEqual([
+    'src/kms/a.ts: ARCHITECTURE.md has no row for its folder',
+    'src/kms/epochs/a.ts imports src/kms/admission/a.ts, whose row does not come before its own',
+    'src/kms/policy/file/a.ts imports src/kms/status/a.ts, whose row does not come before its own',
+    'src/kms/unlisted/a.ts: ARCHITECTURE.md has no row for its folder',
   ]);
 });

@@ -3,7 +3,7 @@ import { onTestFinished, type TestContext } from 'vitest';
 import { DatabaseStore } from '../../src/policy-service/database-store.js';
 import { readDatabaseUrl } from '../../src/policy-service/database/database-url.js';
 import { PolicyTable } from '../../src/policy-service/database/policy-table.js';
-import { revisionOf } from '../../src/kms/policy/revision.js';
+import { revisionOf } from '../../src/kms/authorization/revision.js';
 import { SILENT } from '../../src/lib/log/log.js';
 import { postgres } from './postgres.js';
 

@@ -2,7 +2,7 @@ import type { RootKeys } from '../../kms/keys/root-keys.js';
 import { hex } from '../../lib/encoding/hex.js';
 import { messageChain } from '../../lib/errors/base.js';
 import type { RestoreRecord } from '../../kms/backup/restore.js';
-import { AuditKeys } from '../../kms/status/log-checkpoint.js';
+import { AuditKeys } from '../../kms/audit/log-checkpoint.js';
 import type { AuditPositions } from '../../kms/status/meta.js';
 import type { ReleaseLog } from '../../kms/release/release-log.js';
 import type { Metric } from '../../lib/metrics/metric.js';

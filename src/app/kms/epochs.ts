@@ -6,7 +6,7 @@ import { loadRoots, type ServedRoots, serveRoots } from '../../kms/epochs/served
 import type { StoredKeySet } from '../../kms/keys/key-store.js';
 import { hashesOf } from '../../kms/keys/keyring.js';
 import { peerLink } from '../../kms/replicas/peer-link.js';
-import { servedBefore } from '../../kms/store/served-before.js';
+import { servedBefore } from './served-before.js';
 import { EpochAudits } from './epoch-audits.js';
 import type { KmsServices } from './services.js';
 

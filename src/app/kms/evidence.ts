@@ -1,7 +1,7 @@
 import type { QuoteService } from '../../attester/quote-service.js';
 import type { KmsEvidenceConfig } from '../../kms/config/kms-evidence-config.js';
 import type { KmsConfig } from '../../kms/config/kms-config.js';
-import { ownGateProblem } from '../../kms/admission/release-gate.js';
+import { ownGateProblem } from '../../kms/authorization/release-gate.js';
 import { hex } from '../../lib/encoding/hex.js';
 import type { OwnEvidence } from '../../kms/self/own-evidence.js';
 import { createAgentEvidence } from '../../kms/self/agent-evidence.js';

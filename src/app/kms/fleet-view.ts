@@ -1,6 +1,6 @@
 import type { Epochs } from '../../kms/rotation/epochs.js';
 import type { PeerLogs } from '../../kms/audit/peer-logs.js';
-import { FleetView, type FleetViewOptions } from '../../kms/replicas/fleet-view.js';
+import { FleetView, type FleetViewOptions } from '../../kms/status/fleet-view.js';
 import { readBackupReceipts, writeBackupReceipts } from '../../kms/store/backup-receipts-file.js';
 import type { KmsServices } from './services.js';
 

@@ -1,5 +1,5 @@
 import { CommandError } from '../../lib/errors/command-error.js';
-import { appEpochFindings, type KeyHistory } from '../../kms/reports/key-history.js';
+import { appEpochFindings, type KeyHistory } from '../../kms/rotation/key-history.js';
 import { contractFunction, type Hex } from '../../kms/policy/chain/abi.js';
 import type { View } from '../../kms/policy/chain/block.js';
 import { APP, KMS } from '../../kms/policy/chain/functions.js';

@@ -11,7 +11,7 @@ import { readJson } from '../../lib/encoding/json.js';
 import { isJsonObject } from '../../lib/encoding/json-fields.js';
 import { messageChain } from '../../lib/errors/base.js';
 import { keyHistory } from '../../kms/audit/log-history.js';
-import { type KeyHistory, NO_HISTORY } from '../../kms/reports/key-history.js';
+import { type KeyHistory, NO_HISTORY } from '../../kms/rotation/key-history.js';
 import { logDirectories } from '../../kms/audit/epoch-logs.js';
 import { summarize } from '../../kms/audit/summary.js';
 import { CommandError } from '../../lib/errors/command-error.js';

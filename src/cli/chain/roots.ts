@@ -1,5 +1,5 @@
 import { CommandError } from '../../lib/errors/command-error.js';
-import { appList, type KeyHistory, LOG_LIMITS } from '../../kms/reports/key-history.js';
+import { appList, type KeyHistory, LOG_LIMITS } from '../../kms/rotation/key-history.js';
 import type { Hex } from '../../kms/policy/chain/abi.js';
 import { KMS } from '../../kms/policy/chain/functions.js';
 import { generationAt } from '../../kms/policy/chain/kms-contract.js';

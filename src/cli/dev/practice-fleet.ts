@@ -19,7 +19,7 @@ import { listens, opened } from './responses.js';
 import { typed } from './shell.js';
 import type { Workspace } from './workspace.js';
 import { editFiles, setRevision } from '../policy/edit.js';
-import { revisionSchema } from '../../kms/policy/revision.js';
+import { revisionSchema } from '../../kms/authorization/revision.js';
 import { z } from 'zod';
 import { type Machine, readMachines } from '../fleet/folder/machines.js';
 import { recordsOf } from '../shared/fleet-folder/records.js';

@@ -5,7 +5,7 @@ import { FormatError } from '../../lib/errors/format-error.js';
 import { mayDescendFrom } from '../../kms/policy/file/lineage.js';
 import { policyDigest } from '../../kms/policy/file/policy-digest.js';
 import { POLICY_FORMAT, type PolicyParts } from '../../kms/policy/file/policy-format.js';
-import { goesBack, type Revision, revisionNumber, revisionOf } from '../../kms/policy/revision.js';
+import { goesBack, type Revision, revisionNumber, revisionOf } from '../../kms/authorization/revision.js';
 import { editedText, type Path } from './edited-text.js';
 
 const plainHex = (text: string): string => text.toLowerCase().replace(/^0x/, '');

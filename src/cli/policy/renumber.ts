@@ -1,5 +1,5 @@
 import { isDatabaseUrl } from '../../policy-service/database/database-url.js';
-import { RECOVERY_GUIDE } from '../../kms/policy/revision.js';
+import { RECOVERY_GUIDE } from '../../kms/authorization/revision.js';
 import type { CommandResult } from '../command-result.js';
 import { pathsOf, type PolicyOptions, usage } from './options.js';
 import { edit } from './run-edit.js';

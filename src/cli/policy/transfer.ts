@@ -2,7 +2,7 @@
 import { isDatabaseUrl } from '../../policy-service/database/database-url.js';
 import type { NewestRevision, StoredRevision } from '../../policy-service/database/policy-table.js';
 import { extendedLineage } from '../../kms/policy/file/lineage.js';
-import { contentHash, readRevision, type Revision, writeRevision } from '../../kms/policy/revision.js';
+import { contentHash, readRevision, type Revision, writeRevision } from '../../kms/authorization/revision.js';
 import { CommandError } from '../../lib/errors/command-error.js';
 import type { CommandResult } from '../command-result.js';
 import { replaceUserFile } from '../replace-file.js';

@@ -1,7 +1,7 @@
 // A restored database may have been edited. A copy with the lost revisions lacks those edits.
 import type { StoredRevision } from '../../policy-service/database/policy-table.js';
 import { isMadeFrom, lineageStart } from '../../kms/policy/file/lineage.js';
-import { readRevision, writeRevision } from '../../kms/policy/revision.js';
+import { readRevision, writeRevision } from '../../kms/authorization/revision.js';
 import { readNamed } from '../run-command.js';
 import { PolicyDocument } from './document.js';
 import { LaterEdits, type UndoneEdits } from './later-edits.js';

@@ -5,20 +5,26 @@ import type { BootInfo } from '../../attestation/evidence/boot-info.js';
 import type { VerifiedAttestation } from '../../attestation/evidence/verified.js';
 import { AppraisalError, sessionNotBound } from '../../lib/errors/appraisal-error.js';
 import { PolicyError } from '../../lib/errors/policy-error.js';
-import type { AppAuthorizer, AppOperation, Authorization, KeyEpochs, KmsOperation } from './app-authorizer.js';
+import type {
+  AppAuthorizer,
+  AppOperation,
+  Authorization,
+  KeyEpochs,
+  KmsOperation,
+} from '../authorization/app-authorizer.js';
 import { productOf } from '../../attestation/sev-snp/product.js';
 import { CollateralError } from '../../lib/errors/collateral-error.js';
 import { callerBootInfo } from './caller-boot-info.js';
 import { checkProof, type ProofRequest, type ProofRules } from './check-proof.js';
-import { denialInContext, isDenial } from './denial.js';
+import { denialInContext, isDenial } from '../authorization/denial.js';
 import { type EpochRequest, grantEpochs } from '../epochs/grant-epochs.js';
 import type { ReleasePolicy } from '../epochs/release-policy.js';
 import type { ImageRules } from '../../attestation/appraisal/known-images.js';
 import type { Unchecked } from '../../attestation/launch/tdx-launch.js';
 import { withGpuBootRecord } from './gpu-boot-record.js';
 import { explainMissingTicket, withLaunchTicket } from './launch-ticket.js';
-import { assertPassesGate, type ReleaseGates } from './release-gate.js';
-import { againstSnpMinimum } from './snp-minimum.js';
+import { assertPassesGate, type ReleaseGates } from '../authorization/release-gate.js';
+import { againstSnpMinimum } from '../authorization/snp-minimum.js';
 import { inImageContext, verifyImage } from './verify-image.js';
 
 /** The checks before every release. Only observers are optional: a check that is left out must not compile. */

@@ -5,7 +5,7 @@ import { AppraisalError } from '../../lib/errors/appraisal-error.js';
 import { NO_LEAK } from '../epochs/app-leak.js';
 import type { EpochRequest } from '../epochs/grant-epochs.js';
 import type { Keyring } from '../keys/keyring.js';
-import type { Authorization, KeyEpochs } from './app-authorizer.js';
+import type { Authorization, KeyEpochs } from '../authorization/app-authorizer.js';
 
 export interface ProofRequest extends Pick<EpochRequest, 'verified' | 'boundMachine'> {
   /** Empty or missing for none. */

@@ -13,8 +13,8 @@ import { sessionNotBound } from '../../lib/errors/appraisal-error.js';
 import { ServiceError } from '../../lib/errors/service-error.js';
 import { parseCertificate } from '../../lib/x509/certificate.js';
 import type { OwnEvidence } from '../self/own-evidence.js';
-import type { AppAuthorizer } from './app-authorizer.js';
-import { againstSnpMinimum } from './snp-minimum.js';
+import type { AppAuthorizer } from '../authorization/app-authorizer.js';
+import { againstSnpMinimum } from '../authorization/snp-minimum.js';
 
 const CHALLENGE_BYTES = 32;
 /** Seconds in which a challenge must be answered; a quote takes one, more when the device is busy. */

@@ -5,7 +5,7 @@ import { messageChain } from '../../lib/errors/base.js';
 import { ServiceError } from '../../lib/errors/service-error.js';
 import type { Log } from '../../lib/log/log.js';
 import type { BackupRecord } from '../backup/create-backup.js';
-import type { AuditKeys, LogCheckpoint } from '../status/log-checkpoint.js';
+import type { AuditKeys, LogCheckpoint } from './log-checkpoint.js';
 import type { Release, ReleaseLog } from '../release/release-log.js';
 import { type Batch, batchAfter, CHECKPOINT_RECORDS, membersOf } from './batch.js';
 import { type ChainEnd, NO_RECORDS } from './chain.js';

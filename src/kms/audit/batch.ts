@@ -1,4 +1,4 @@
-import type { AuditKeys, LogCheckpoint } from '../status/log-checkpoint.js';
+import type { AuditKeys, LogCheckpoint } from './log-checkpoint.js';
 import { type ChainEnd, recordLine } from './chain.js';
 import { checkpointJson } from './read-checkpoint.js';
 import { FORMAT_VERSION, type SegmentHeader } from './segment.js';

@@ -2,7 +2,7 @@ import { randomBytes } from 'node:crypto';
 import { mkdir, readdir, rename, rm, rmdir, truncate } from 'node:fs/promises';
 import { join, resolve } from 'node:path';
 import type { KmsConfig } from '../config/kms-config.js';
-import { NO_HISTORY } from '../reports/key-history.js';
+import { NO_HISTORY } from '../rotation/key-history.js';
 import type { EpochLogs } from '../rotation/next-activation.js';
 import { lockIfPossible } from '../store/open-key-store.js';
 import { logDirectory, loggedEpochs } from './epoch-logs.js';

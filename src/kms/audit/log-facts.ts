@@ -3,7 +3,7 @@ import { z } from 'zod';
 import { isJsonObject } from '../../lib/encoding/json-fields.js';
 import { NO_LEAK } from '../epochs/app-leak.js';
 import { RELEASING_METHODS } from '../release/release-log.js';
-import { bootFlowOf, mayStrand, REBOOTED, UNNAMED } from '../reports/key-history.js';
+import { bootFlowOf, mayStrand, REBOOTED, UNNAMED } from '../rotation/key-history.js';
 import type { LogRecord } from './segment.js';
 
 /** Rows. The first two together fit a response of Admin.ListApplications. */

@@ -1,6 +1,6 @@
 // Answers the questions of a rotation from the summaries of the logs of all root epochs. No function here rejects.
 import { type EarlierVersion, versionName } from '../epochs/app-leak.js';
-import { historyOf, type KeyHistory, NO_HISTORY } from '../reports/key-history.js';
+import { historyOf, type KeyHistory, NO_HISTORY } from '../rotation/key-history.js';
 import { logDirectories, logDirectory } from './epoch-logs.js';
 import { type Fact, LogFacts } from './log-facts.js';
 import { summarize, type SummaryOptions } from './summary.js';

@@ -1,4 +1,4 @@
-import type { LogCheckpoint } from '../status/log-checkpoint.js';
+import type { LogCheckpoint } from './log-checkpoint.js';
 
 /** What a URL of `core.audit.peers` led to. */
 export interface PeerAddress {

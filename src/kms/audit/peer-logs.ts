@@ -1,7 +1,7 @@
 import { oneAtATime } from '../../lib/async/one-at-a-time.js';
 import { messageChain } from '../../lib/errors/base.js';
 import type { Log } from '../../lib/log/log.js';
-import { isSignedBy, type LogCheckpoint } from '../status/log-checkpoint.js';
+import { isSignedBy, type LogCheckpoint } from './log-checkpoint.js';
 import { gauge, type Metric } from '../../lib/metrics/metric.js';
 import {
   alarmsIn,

@@ -1,6 +1,6 @@
 import { createHash } from 'node:crypto';
 import { FormatError } from '../../lib/errors/format-error.js';
-import { rootOf } from '../status/log-checkpoint.js';
+import { rootOf } from './log-checkpoint.js';
 import { follow, statedEnd } from './chain.js';
 import { headerOf, type LogRecord, parseRecord, type SegmentHeader } from './segment.js';
 import { checkpointIn, LogCheck, type LogReport, type VerifyLogOptions } from './verify-log.js';

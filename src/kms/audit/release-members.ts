@@ -4,7 +4,7 @@ import type { VerifiedAttestation } from '../../attestation/evidence/verified.js
 import { perObject } from '../../lib/async/per-object.js';
 import { sha256 } from '../../lib/crypto/sha256.js';
 import { hex } from '../../lib/encoding/hex.js';
-import type { AuditKeys } from '../status/log-checkpoint.js';
+import type { AuditKeys } from './log-checkpoint.js';
 import { foundTcbStatus, type Release } from '../release/release-log.js';
 
 /** Once for each connection: a caller's evidence does not change. */

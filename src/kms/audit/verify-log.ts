@@ -1,6 +1,6 @@
 import { JsonFields } from '../../lib/encoding/json-fields.js';
 import { FormatError, tryRead } from '../../lib/errors/format-error.js';
-import { isSignedBy, type LogCheckpoint } from '../status/log-checkpoint.js';
+import { isSignedBy, type LogCheckpoint } from './log-checkpoint.js';
 import { CHECKPOINT_RECORDS } from './batch.js';
 import type { ChainEnd } from './chain.js';
 import { type LinkedRecord, LogReader, recordRange } from './log-reader.js';

@@ -4,7 +4,8 @@
 import { sha256 } from '../../lib/crypto/sha256.js';
 import { hex, readHex } from '../../lib/encoding/hex.js';
 import { FormatError } from '../../lib/errors/format-error.js';
-import type { HeldHashes, ServedRecord } from '../epochs/served-epochs.js';
+import type { HeldHashes } from '../epochs/served-epochs.js';
+import type { ServedRecord } from '../keys/stored-epochs.js';
 import { readSentRecord, type SentRecord, servedUpTo, writeSentRecord } from '../epochs/served-record.js';
 import { hashesOf } from '../keys/keyring.js';
 import type { Backup, BackupHeader } from './backup-file.js';

@@ -6,7 +6,7 @@ import { MAX_BACKUP_EPOCHS, writeBackup } from './backup-file.js';
 import type { BackupPolicy } from './holders.js';
 import { sealBackup } from './seal.js';
 import { backupId } from './signatures.js';
-import type { FleetView } from '../replicas/fleet-view.js';
+import type { Keyring } from '../keys/keyring.js';
 import { PARTIAL_RECORD, readState } from './backup-state.js';
 
 /** What the audit log says about a backup. */
@@ -28,7 +28,10 @@ export interface MadeBackup {
 
 export interface BackupDependencies extends Pick<KmsKeyDependencies, 'self' | 'rules' | 'tmpCaKey'> {
   readonly rotation: Pick<RootRotation, 'rootsToBackUp'>;
-  readonly fleet: Pick<FleetView, 'judgeBackup' | 'settingsDigest'>;
+  readonly fleet: {
+    readonly settingsDigest: Uint8Array;
+    judgeBackup(keyring: Keyring, policy: BackupPolicy): Promise<Omit<MadeBackup, 'backup'>>;
+  };
   readonly served: Pick<ServedEpochs, 'record'>;
   /** The name of this KMS; "" if it has none on record. */
   readonly domain: string;

@@ -4,7 +4,7 @@ import { encodeAttestation } from '../../attestation/wire/decode.js';
 import { readOrThrow } from '../../lib/errors/format-error.js';
 import { invalidArgument, ServiceError } from '../../lib/errors/service-error.js';
 import type { Log } from '../../lib/log/log.js';
-import { assertAdmitsItself, type ReleaseGates } from '../admission/release-gate.js';
+import { assertAdmitsItself, type ReleaseGates } from '../authorization/release-gate.js';
 import { type SentRecord, servedUpTo } from '../epochs/served-record.js';
 import { checkDomain } from '../roots/domain.js';
 import { type AgeKey, generateAgeKey } from './age.js';

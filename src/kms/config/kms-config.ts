@@ -11,7 +11,7 @@ import { type ConfigDocument, readConfigFiles } from '../../lib/config/config-fi
 import { evidenceQueueTable, quoteLimitsOf } from '../../daemon/config/evidence-queue-config.js';
 import { imageOf, imageTable } from '../../verifier/config/image-config.js';
 import { kmsEvidenceOf, kmsEvidenceTable } from './kms-evidence-config.js';
-import type { HandoverMode } from '../release/handover.js';
+import { type HandoverMode, unsafeSettings } from './unsafe-settings.js';
 import { type FoldedListeners, foldListeners } from './kms-listeners.js';
 import { parseConfig } from '../../lib/config/load-file.js';
 import { valueAt } from '../../lib/config/merge.js';
@@ -19,7 +19,6 @@ import { onboardOf, onboardTable } from './onboard-config.js';
 import { gcpProjectList } from './platform-values.js';
 import { kmsAttestationTable, snpProblems } from './sev-snp-rules.js';
 import { rpcOf, rpcTable, tlsFileProblems } from './rpc-config.js';
-import { unsafeSettings } from './unsafe-settings.js';
 import { REMOVED_KMS_SETTINGS } from './removed-settings.js';
 import { ignored, refuseRemoved } from '../../lib/config/unsupported.js';
 import { camelCased, textValue, pathOrBlank, pathValue } from '../../lib/config/values.js';

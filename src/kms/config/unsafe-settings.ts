@@ -3,7 +3,12 @@ import { isLoopback, isLoopbackUrl } from '../../lib/encoding/loopback.js';
 import { replacesRoots, type RootFiles } from '../../verifier/config/root-ca-config.js';
 import { type AdminConfig, isOpenToAll, MIN_TOKEN } from './admin-config.js';
 import type { AuthApiConfig } from './auth-api-config.js';
-import type { HandoverMode } from '../release/handover.js';
+
+/**
+ * When root keys may leave for another KMS that the policy lists. `window`: only while an administrator has opened the
+ * window. `off`: never.
+ */
+export type HandoverMode = 'window' | 'insecure-always' | 'off';
 
 interface Settings {
   readonly admin: AdminConfig;

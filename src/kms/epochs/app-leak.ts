@@ -4,13 +4,7 @@ import { uint32 } from '../../lib/encoding/bytes.js';
 import { hex } from '../../lib/encoding/hex.js';
 import { FormatError } from '../../lib/errors/format-error.js';
 import type { RootEpoch } from '../keys/root-keys.js';
-
-export interface AppLeak {
-  /** The last app epoch that the thief may have. */
-  readonly appEpoch: number;
-  /** The versions that are blocked, because the thief can pose as them. See `versionName`. */
-  readonly versions: readonly string[];
-}
+import type { AppLeak } from '../keys/stored-epochs.js';
 
 /** A version that got keys before a leak was recorded, with the first and the highest app epoch that it got. */
 export interface EarlierVersion {

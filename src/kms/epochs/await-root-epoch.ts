@@ -2,9 +2,9 @@ import { messageChain } from '../../lib/errors/base.js';
 import { PolicyError } from '../../lib/errors/policy-error.js';
 import type { ServedEpochs } from './served-epochs.js';
 import { currentRootEpoch, hashesOf, type PublicRoots } from '../keys/keyring.js';
-import type { Readiness } from '../readiness/readiness.js';
+import type { Readiness } from '../health/readiness.js';
 import { SYSTEM_TIMING, type Timing } from '../../lib/async/timing.js';
-import type { AppAuthorizer } from '../admission/app-authorizer.js';
+import type { AppAuthorizer } from '../authorization/app-authorizer.js';
 import type { Log } from '../../lib/log/log.js';
 
 /** Milliseconds between two attempts (notes/epochs.md section 6.1). */

@@ -2,19 +2,18 @@
 // earlier app epoch than a record, or lacks its leak, is a rollback.
 import type { BootInfo } from '../../attestation/evidence/boot-info.js';
 import { PolicyError } from '../../lib/errors/policy-error.js';
-import { type AppAuthorizer, appEpochsBy, type Authorization, type NamedEpochs } from '../admission/app-authorizer.js';
-import type { Keyring } from '../keys/keyring.js';
 import {
-  type AppLeak,
-  type EarlierVersion,
-  joinedLeaks,
-  lastLeakedEpoch,
-  versionName,
-  type VersionSearch,
-} from './app-leak.js';
+  type AppAuthorizer,
+  appEpochsBy,
+  type Authorization,
+  type NamedEpochs,
+} from '../authorization/app-authorizer.js';
+import type { Keyring } from '../keys/keyring.js';
+import type { AppLeak, AppRecord } from '../keys/stored-epochs.js';
+import { type EarlierVersion, joinedLeaks, lastLeakedEpoch, versionName, type VersionSearch } from './app-leak.js';
 import { describeRefusal } from './rollback-advice.js';
 import { type AppRollback, bindingPart, rollbackOf } from './rollbacks.js';
-import type { AppEntry, AppRecord, ServedEpochs } from './served-epochs.js';
+import type { AppEntry, ServedEpochs } from './served-epochs.js';
 
 /** Sealing keys add no entry to a record of this size. Anybody can ask for one, and each entry rewrites the file. */
 const MAX_ASKED_APPS = 10_000;

@@ -3,7 +3,7 @@
 // A *link* is a certificate in which an earlier root signs a later one.
 import { issueRootLinks, MAX_ROOT_LINKS } from '../../lib/x509/root-links.js';
 import type { Validity } from '../../lib/x509/validity.js';
-import type { Authorization } from '../admission/app-authorizer.js';
+import type { Authorization } from '../authorization/app-authorizer.js';
 import type { Keyring } from '../keys/keyring.js';
 
 export type GatewayRole = 'gateway' | 'guest';

@@ -9,7 +9,7 @@ import type {
   KeyEpochs,
   KmsOperation,
   WantedEpochs,
-} from '../admission/app-authorizer.js';
+} from '../authorization/app-authorizer.js';
 import type { Keyring } from '../keys/keyring.js';
 import { NO_LEAK } from './app-leak.js';
 import { type BootState, bootStateOf } from './boot-state.js';

@@ -3,13 +3,13 @@ import { hex } from '../../lib/encoding/hex.js';
 import { messageChain } from '../../lib/errors/base.js';
 import { invalidArgument } from '../../lib/errors/service-error.js';
 import { certificateEnd } from '../../lib/x509/certificate-end.js';
-import { type CurrentRoot, oldestRootOf } from '../admission/app-authorizer.js';
+import { type CurrentRoot, oldestRootOf } from '../authorization/app-authorizer.js';
 import type { StoredKeySet } from '../keys/key-store.js';
 import { hashesOf, Keyring, rootEpochHash } from '../keys/keyring.js';
 import { loadRoot } from '../keys/load-root-keys.js';
-import { storedRoot } from '../roots/generate-keys.js';
+import { storedRoot } from '../keys/stored-roots.js';
 import type { RootEpoch } from '../keys/root-keys.js';
-import { hasLeakMark } from './leak-mark.js';
+import { hasLeakMark } from '../keys/leak-mark.js';
 import type { ServedEpochs } from './served-epochs.js';
 import { loadRoots, type RootServices, type ServedRoots, serveRoots } from './served-roots.js';
 

@@ -1,6 +1,6 @@
 import { equalBytes } from '../../lib/encoding/bytes.js';
 import { invalidArgument } from '../../lib/errors/service-error.js';
-import type { WantedEpochs } from '../admission/app-authorizer.js';
+import type { WantedEpochs } from '../authorization/app-authorizer.js';
 import type { Keyring } from '../keys/keyring.js';
 
 /**

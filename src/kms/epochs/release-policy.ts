@@ -4,8 +4,8 @@ import {
   type CurrentRoot,
   forwardingTo,
   oldestRootOf,
-} from '../admission/app-authorizer.js';
-import { isDenial } from '../admission/denial.js';
+} from '../authorization/app-authorizer.js';
+import { isDenial } from '../authorization/denial.js';
 import type { Keyring } from '../keys/keyring.js';
 import type { EpochGuard } from './epoch-guard.js';
 import type { GrantRules } from './grant-epochs.js';

@@ -1,5 +1,5 @@
 // The sentences about an application whose policy went back. rollbacks.ts decides when they apply.
-import type { CurrentRoot } from '../admission/app-authorizer.js';
+import type { CurrentRoot } from '../authorization/app-authorizer.js';
 import { type AppRollback, stayRollbackOf } from './rollbacks.js';
 import type { ServedEpochs } from './served-epochs.js';
 

@@ -2,9 +2,10 @@
 import { z } from 'zod';
 import { readJson } from '../../lib/encoding/json.js';
 import { FormatError } from '../../lib/errors/format-error.js';
-import { type Revision, revisionSchema } from '../policy/revision.js';
-import { hashesUpTo, type HeldHashes, type PeerLead, type ServedRecord } from './served-epochs.js';
-import { type AppLeak, joinedLeaks } from './app-leak.js';
+import { type Revision, revisionSchema } from '../authorization/revision.js';
+import { hashesUpTo, type HeldHashes } from './served-epochs.js';
+import type { AppLeak, PeerLead, ServedRecord } from '../keys/stored-epochs.js';
+import { joinedLeaks } from './app-leak.js';
 
 /** The room of a sent record is counted in app epochs. This many fit into the 1 MiB of a backup, beside the roots. */
 const MAX_SENT_APPS = 10_000;

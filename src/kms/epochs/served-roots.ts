@@ -16,7 +16,7 @@ import type { OwnEvidence } from '../self/own-evidence.js';
 import { type RefreshedCertificates, refreshCertificates } from '../keys/refresh-certificates.js';
 import type { RootEpoch, RootKeys } from '../keys/root-keys.js';
 import { attestationIn, listedRoots } from '../keys/rpc-certificate.js';
-import { allRoots, asNewest } from './stored-roots.js';
+import { allRoots, asNewest } from '../keys/stored-roots.js';
 
 /** What a KMS serves with while one root is current. Immutable: a call never sees two roots. */
 export interface ServedRoots {

@@ -9,15 +9,15 @@ import type { AuditForecast } from '../audit/growth.js';
 import { listLogs, readPage } from '../audit/log-pages.js';
 import type { MadeBackup } from '../backup/create-backup.js';
 import type { Handover } from '../release/handover.js';
-import type { ListedRefusal, RefusalList } from '../refusals/refusal-list.js';
-import type { ReadinessReport } from '../readiness/readiness.js';
+import type { ListedRefusal, RefusalList } from '../status/refusal-list.js';
+import type { ReadinessReport } from '../health/readiness.js';
 import { anonymous, rpcs, type Served } from '../../http/rpcs.js';
-import { asNote, type EpochFinding, withFindings } from '../reports/epoch-report.js';
+import { asNote, type EpochFinding, withFindings } from '../epochs/epoch-report.js';
 import type { RootRotation } from '../rotation/root-rotation.js';
 import { type HandoverDependencies, handoverRows } from './handover.js';
 import { explainJoin, explainStore } from './onboard-errors.js';
 import { MAX_BACKUP_BYTES } from '../backup/backup-file.js';
-import type { FleetView } from '../replicas/fleet-view.js';
+import type { FleetView } from '../status/fleet-view.js';
 
 /** What has changed in the files that can be read again. */
 export interface ReloadReport {

@@ -8,7 +8,7 @@ import { type KmsKeyDependencies, releaseKmsKeys } from '../release/release-kms-
 import type { SessionBindings } from '../admission/session-binding.js';
 import { strangerOptions } from '../../http/evidence-options.js';
 import { anonymous, attested, type Rpcs } from '../../http/rpcs.js';
-import type { FleetView } from '../replicas/fleet-view.js';
+import type { FleetView } from '../status/fleet-view.js';
 
 /** Bytes of a request that carries evidence: half a MiB of it at most, in hex, and a quarter for the rest. */
 export const EVIDENCE_BODY = 1280 * 1024;

@@ -1,5 +1,5 @@
 import { processExposition } from '../../verifier/handlers/process-exposition.js';
-import type { Readiness, ReadinessReport } from '../readiness/readiness.js';
+import type { Readiness, ReadinessReport } from '../health/readiness.js';
 import { gauge, type Metric, metricsText } from '../../lib/metrics/metric.js';
 
 /** `/metrics` of a KMS: `own`, its readiness, and prom-client's metrics of the process. */

@@ -2,7 +2,7 @@ import { jsonResponse } from '../../http/rest/json-response.js';
 import type { PlainRoute } from '../../http/rest/plain-route.js';
 import { hex } from '../../lib/encoding/hex.js';
 import type { Keyring } from '../keys/keyring.js';
-import type { ReadinessReport } from '../readiness/readiness.js';
+import type { ReadinessReport } from '../health/readiness.js';
 import { publicReport } from './ready-url.js';
 
 export interface KmsStatusOptions {

@@ -2,7 +2,7 @@
 import type { VerifiedAttestation } from '../../attestation/evidence/verified.js';
 import { withContext } from '../../lib/errors/with-context.js';
 import { admit, type Admission } from '../admission/admit.js';
-import type { CurrentRoot } from '../admission/app-authorizer.js';
+import type { CurrentRoot } from '../authorization/app-authorizer.js';
 import {
   assertOfMachine,
   type SignCertificateDependencies,

@@ -7,7 +7,7 @@ import { sha256 } from '../../lib/crypto/sha256.js';
 import { SIGNED_MESSAGE_PREFIX, signMessage } from '../../lib/crypto/sign-message.js';
 import { hex } from '../../lib/encoding/hex.js';
 import { type IdentityCa, identityCa } from '../../lib/x509/svid.js';
-import type { CurrentRoot } from '../admission/app-authorizer.js';
+import type { CurrentRoot } from '../authorization/app-authorizer.js';
 import type { Keyring } from '../keys/keyring.js';
 import type { RootEpoch } from '../keys/root-keys.js';
 import { createChallenge } from './challenge.js';

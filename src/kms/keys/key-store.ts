@@ -1,4 +1,4 @@
-import type { ServedRecord } from '../epochs/served-epochs.js';
+import type { ServedRecord } from './stored-epochs.js';
 
 /** The root keys of one epoch. */
 export interface StoredRoot {

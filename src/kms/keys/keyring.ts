@@ -1,10 +1,10 @@
 import { keccak_256 } from '@noble/hashes/sha3.js';
 import { hex } from '../../lib/encoding/hex.js';
 import { PolicyError } from '../../lib/errors/policy-error.js';
-import type { AppAuthorizer, CurrentEpochs, CurrentRoot } from '../admission/app-authorizer.js';
+import type { AppAuthorizer, CurrentEpochs, CurrentRoot } from '../authorization/app-authorizer.js';
 import { AppKeyDeriver } from './derive-app-keys.js';
 import type { RootEpoch } from './root-keys.js';
-import { hasLeakMark } from '../epochs/leak-mark.js';
+import { hasLeakMark } from './leak-mark.js';
 import { equalBytes } from '../../lib/encoding/bytes.js';
 
 /** Root keys of which only the public halves matter. */

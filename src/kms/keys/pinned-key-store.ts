@@ -1,10 +1,10 @@
 import { hex } from '../../lib/encoding/hex.js';
 import { KeyStoreError } from '../../lib/errors/key-store-error.js';
-import { withoutRoot } from '../epochs/stored-roots.js';
+import { withoutRoot } from './stored-roots.js';
 import type { KeyStore, StoredKeySet } from './key-store.js';
 import type { PublicRoots } from './keyring.js';
 import { loadEarlierRoots, loadRootKeys } from './load-root-keys.js';
-import { isPinned } from '../roots/root-pins.js';
+import { isPinned } from './root-pins.js';
 
 /**
  * Restricts `store` to certain roots: keys of any other root can be neither loaded nor stored.

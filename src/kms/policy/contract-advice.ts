@@ -1,7 +1,7 @@
 import type { BootInfo } from '../../attestation/evidence/boot-info.js';
 import { saysDeviceNotListed } from '../../client/released-sentences.js';
 import { PolicyError } from '../../lib/errors/policy-error.js';
-import type { KeyEpochs, PolicyAdvice, PolicyChange, WantedEpochs } from '../admission/app-authorizer.js';
+import type { KeyEpochs, PolicyAdvice, PolicyChange, WantedEpochs } from '../authorization/app-authorizer.js';
 
 const KMS_CONTRACT = 'contract DstackKms';
 

@@ -1,6 +1,6 @@
 import type { AppraisalError } from '../../lib/errors/appraisal-error.js';
 import type { PolicyError } from '../../lib/errors/policy-error.js';
-import type { PolicyChange } from '../admission/app-authorizer.js';
+import type { PolicyChange } from '../authorization/app-authorizer.js';
 
 /** A reason why a policy file does not allow a machine. */
 export interface DenialReason {

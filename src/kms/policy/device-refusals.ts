@@ -2,7 +2,7 @@
 import type { BootInfo } from '../../attestation/evidence/boot-info.js';
 import { saysDeviceNotListed } from '../../client/released-sentences.js';
 import { PolicyError } from '../../lib/errors/policy-error.js';
-import { type AppAuthorizer, forwardingTo } from '../admission/app-authorizer.js';
+import { type AppAuthorizer, forwardingTo } from '../authorization/app-authorizer.js';
 
 export class DeviceNotListed extends PolicyError {}
 

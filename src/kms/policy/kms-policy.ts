@@ -3,8 +3,8 @@ import type { KmsConfig } from '../config/kms-config.js';
 import { Recent } from '../../lib/async/recent.js';
 import { SeenImages } from '../admission/seen-images.js';
 import { PUBLIC_ANSWER_MS } from '../self/self-authorization.js';
-import { withLocalSnpMinimum } from '../admission/snp-minimum.js';
-import { ANY_KEY_NAME, type AppAuthorizer, forwardingTo, type KeyNames } from '../admission/app-authorizer.js';
+import { withLocalSnpMinimum } from '../authorization/snp-minimum.js';
+import { ANY_KEY_NAME, type AppAuthorizer, forwardingTo, type KeyNames } from '../authorization/app-authorizer.js';
 import type { ImageRules } from '../../attestation/appraisal/known-images.js';
 import { gauge, type Metric } from '../../lib/metrics/metric.js';
 import { ImageCache } from '../../verifier/images/image-cache.js';
@@ -13,7 +13,7 @@ import { chainMetrics, logReview } from './chain/start.js';
 import { namingDevices } from './device-refusals.js';
 import { FilePolicy, type PolicySource } from './file/file-policy.js';
 import { NumberedFile } from './file/numbered-file.js';
-import { pinWarnings } from '../config/pinned-cas.js';
+import { pinWarnings } from '../health/pin-endings.js';
 import { SeenRevision } from './seen-revision.js';
 import type { SignOfRoot } from './sign-of-root.js';
 import { IMAGES_FORMAT, KnownImagesFile, NO_KNOWN_IMAGES } from '../../verifier/images/known-images-file.js';
@@ -24,7 +24,7 @@ import { probeWebhook } from './webhook/probe-webhook.js';
 import { concernsIn } from './webhook/service-concerns.js';
 import type { WebhookGeneration } from './webhook/webhook-generation.js';
 import { createWebhookPolicy } from './webhook/webhook-policy.js';
-import type { Problem } from '../readiness/readiness.js';
+import type { Problem } from '../health/readiness.js';
 import type { Log } from '../../lib/log/log.js';
 
 /** Milliseconds between two checks of the policy files while nobody requests keys. */

@@ -1,6 +1,6 @@
 import { AppraisalError } from '../../lib/errors/appraisal-error.js';
 import { PolicyError } from '../../lib/errors/policy-error.js';
-import { type AppAuthorizer, forwardingTo } from '../admission/app-authorizer.js';
+import { type AppAuthorizer, forwardingTo } from '../authorization/app-authorizer.js';
 import { Trace, withTrace } from '../../lib/log/trace.js';
 import { DurationHistogram } from '../../lib/metrics/duration-histogram.js';
 import type { Metric } from '../../lib/metrics/metric.js';

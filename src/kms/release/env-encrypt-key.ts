@@ -3,13 +3,13 @@ import { SIGNED_MESSAGE_PREFIX, signMessage, timestamped } from '../../lib/crypt
 import { uint32, uint64 } from '../../lib/encoding/bytes.js';
 import { hex } from '../../lib/encoding/hex.js';
 import { invalidArgument } from '../../lib/errors/service-error.js';
-import type { AppAuthorizer, KeyEpochs } from '../admission/app-authorizer.js';
-import { explainOutage } from '../admission/denial.js';
+import type { AppAuthorizer, KeyEpochs } from '../authorization/app-authorizer.js';
+import { explainOutage } from '../authorization/denial.js';
 import type { Keyring } from '../keys/keyring.js';
 import type { SelfAuthorization } from '../self/self-authorization.js';
 import { applicationRoot } from '../epochs/grant-epochs.js';
 import { writeLeakNotice } from '../epochs/app-leak.js';
-import type { AppRecord } from '../epochs/served-epochs.js';
+import type { AppRecord } from '../keys/stored-epochs.js';
 
 /** `unconfirmed`: a peer before 0.5 has yet to be heard. `uncompared`: a peer has given no valid answer. */
 export type PeerDoubts = Readonly<{ unconfirmed?: true; uncompared?: true }>;

@@ -1,11 +1,6 @@
 import { AppraisalError } from '../../lib/errors/appraisal-error.js';
 import { invalidArgument } from '../../lib/errors/service-error.js';
-
-/**
- * When root keys may leave for another KMS that the policy lists. `window`: only while an administrator has opened the
- * window. `off`: never.
- */
-export type HandoverMode = 'window' | 'insecure-always' | 'off';
+import type { HandoverMode } from '../config/unsafe-settings.js';
 
 /** A window that is forgotten closes by itself. */
 const MAX_SECONDS = 3600;

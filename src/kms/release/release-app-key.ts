@@ -3,7 +3,7 @@ import { AppraisalError } from '../../lib/errors/appraisal-error.js';
 import { withContext } from '../../lib/errors/with-context.js';
 import { invalidArgument } from '../../lib/errors/service-error.js';
 import { admit, type ReleaseRules } from '../admission/admit.js';
-import type { KeyEpochs, WantedEpochs } from '../admission/app-authorizer.js';
+import type { KeyEpochs, WantedEpochs } from '../authorization/app-authorizer.js';
 import type { Keyring } from '../keys/keyring.js';
 import type { KeyClient, ReleaseLog } from './release-log.js';
 import type { SelfAuthorization } from '../self/self-authorization.js';

@@ -2,7 +2,7 @@ import { hkdfSha256 } from '../../lib/crypto/hkdf.js';
 import { invalidArgument, ServiceError } from '../../lib/errors/service-error.js';
 import { withContext } from '../../lib/errors/with-context.js';
 import { admit } from '../admission/admit.js';
-import type { KeyEpochs, KeyNames } from '../admission/app-authorizer.js';
+import type { KeyEpochs, KeyNames } from '../authorization/app-authorizer.js';
 import type { AppKeyRequest, ReleaseDependencies } from './release-app-key.js';
 
 const MAX_NAME_BYTES = 256;

@@ -4,8 +4,8 @@
 import { equalBytes } from '../../lib/encoding/bytes.js';
 import { hex } from '../../lib/encoding/hex.js';
 import { followRootLinks, MAX_ROOT_LINKS } from '../../lib/x509/root-links.js';
-import type { KeyEpochs } from '../admission/app-authorizer.js';
-import type { AppRecord } from '../epochs/served-epochs.js';
+import type { KeyEpochs } from '../authorization/app-authorizer.js';
+import type { AppRecord } from '../keys/stored-epochs.js';
 import type { Keyring } from '../keys/keyring.js';
 import type { PeerState } from './peer-state.js';
 

@@ -2,11 +2,12 @@
 // highest app epoch and the leak that it has stored. Peers show their records in the *exchange* (epoch-exchange.ts).
 import type { Log } from '../../lib/log/log.js';
 import { MAX_ROOT_LINKS } from '../../lib/x509/root-links.js';
-import type { CurrentRoot, EpochSource, KeyEpochs } from '../admission/app-authorizer.js';
+import type { CurrentRoot, EpochSource, KeyEpochs } from '../authorization/app-authorizer.js';
 import { bindingPart, differ, isAhead } from '../epochs/rollbacks.js';
-import type { AppRecord, ServedEpochs } from '../epochs/served-epochs.js';
+import type { AppRecord } from '../keys/stored-epochs.js';
+import type { ServedEpochs } from '../epochs/served-epochs.js';
 import type { Keyring } from '../keys/keyring.js';
-import type { EpochFinding } from '../reports/epoch-report.js';
+import type { EpochFinding } from '../epochs/epoch-report.js';
 import {
   describeDisagreement,
   describeMissingRoot,

@@ -4,12 +4,13 @@ import { withTimeLimit } from '../../lib/async/time-limit.js';
 import { equalBytes } from '../../lib/encoding/bytes.js';
 import { ServiceError } from '../../lib/errors/service-error.js';
 import type { Log } from '../../lib/log/log.js';
-import type { NamedEpochs } from '../admission/app-authorizer.js';
+import type { NamedEpochs } from '../authorization/app-authorizer.js';
 import type { PeerDoubts } from '../release/env-encrypt-key.js';
-import type { AppLeak, VersionSearch } from '../epochs/app-leak.js';
+import type { AppLeak, AppRecord } from '../keys/stored-epochs.js';
+import type { VersionSearch } from '../epochs/app-leak.js';
 import type { PeerRecords } from '../epochs/epoch-guard.js';
 import { bindingPart, furthest, isAhead } from '../epochs/rollbacks.js';
-import type { AppEntry, AppRecord, ServedEpochs } from '../epochs/served-epochs.js';
+import type { AppEntry, ServedEpochs } from '../epochs/served-epochs.js';
 import type { RootEpoch } from '../keys/root-keys.js';
 import {
   changesFrom,

@@ -11,9 +11,10 @@ import { hex } from '../../lib/encoding/hex.js';
 import { messageChain } from '../../lib/errors/base.js';
 import { FormatError } from '../../lib/errors/format-error.js';
 import type { Log } from '../../lib/log/log.js';
-import type { KeyEpochs } from '../admission/app-authorizer.js';
+import type { KeyEpochs } from '../authorization/app-authorizer.js';
 import { furthest, isAhead } from '../epochs/rollbacks.js';
-import type { AppEntry, AppRecord, PeerLead, ServedEpochs } from '../epochs/served-epochs.js';
+import type { AppEntry, ServedEpochs } from '../epochs/served-epochs.js';
+import type { AppRecord, PeerLead } from '../keys/stored-epochs.js';
 import type { Keyring } from '../keys/keyring.js';
 import {
   changesFrom,

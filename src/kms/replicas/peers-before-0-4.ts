@@ -1,6 +1,6 @@
 // Only for peers that run dstack-node 0.3 or earlier. They do not say which roots they hold, get no root that was made
 // after a leak, and cannot let an application stay on an earlier root.
-import type { CurrentRoot } from '../admission/app-authorizer.js';
+import type { CurrentRoot } from '../authorization/app-authorizer.js';
 import type { Keyring } from '../keys/keyring.js';
 
 /** What keeps such a peer from following a rotation. Only the first two are certain to. */

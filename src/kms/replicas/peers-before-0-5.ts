@@ -3,7 +3,7 @@
 // A *question* is one such request to the peers. A peer's *record* is the app epoch and the leak that it has shown.
 import { withTimeLimit } from '../../lib/async/time-limit.js';
 import { KmsClientError } from '../../lib/errors/kms-client-error.js';
-import type { EpochSource } from '../admission/app-authorizer.js';
+import type { EpochSource } from '../authorization/app-authorizer.js';
 import type { PeerDoubts } from '../release/env-encrypt-key.js';
 import { lastLeakedEpoch } from '../epochs/app-leak.js';
 import { differ } from '../epochs/rollbacks.js';

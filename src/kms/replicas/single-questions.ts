@@ -1,5 +1,5 @@
 import { verifySealingKey } from '../../client/sealing-key.js';
-import type { EpochSource, NamedEpochs } from '../admission/app-authorizer.js';
+import type { EpochSource, NamedEpochs } from '../authorization/app-authorizer.js';
 import type { PeerDoubts } from '../release/env-encrypt-key.js';
 import { readLeakNotice } from '../epochs/app-leak.js';
 import type { Keyring } from '../keys/keyring.js';

@@ -4,7 +4,7 @@ import { isSecp256k1Scalar } from '../../lib/crypto/secp256k1.js';
 import { K256Key } from '../../lib/crypto/sign-message.js';
 import { issueRootCa, issueTempCa } from '../../lib/x509/profiles.js';
 import { bootstrapInfoJson, type BootstrapInfo } from '../keys/bootstrap-info.js';
-import type { StoredKeySet, StoredRoot } from '../keys/key-store.js';
+import type { StoredKeySet } from '../keys/key-store.js';
 import type { OwnEvidence } from '../self/own-evidence.js';
 import type { RootEpoch, RootKeys } from '../keys/root-keys.js';
 import { listedRoots, makeRpcCertificate, type RpcCertificateRequest } from '../keys/rpc-certificate.js';
@@ -13,8 +13,8 @@ import { certificatePem } from '../../lib/x509/pem.js';
 import { defaultValidity } from '../../lib/x509/validity.js';
 import { encodeAttestation } from '../../attestation/wire/decode.js';
 import { bootstrapReportData } from '../../lib/crypto/report-data.js';
-import { asNewest } from '../epochs/stored-roots.js';
-import { withLeakMark } from '../epochs/leak-mark.js';
+import { asNewest, storedRoot } from '../keys/stored-roots.js';
+import { withLeakMark } from '../keys/leak-mark.js';
 
 const MAX_DRAWS = 8;
 
@@ -92,14 +92,5 @@ export async function storedKeySet(
     earlierRoots: earlier.map(storedRoot),
     rpcDomain: domain,
     ...(info === null ? {} : { bootstrapInfo: bootstrapInfoJson(info) }),
-  };
-}
-
-export function storedRoot({ rootCaKey, rootCa, k256, attestation }: RootEpoch): StoredRoot {
-  return {
-    rootCaKey: p256KeyToPem(rootCaKey),
-    rootCaCert: rootCa.certificatePem,
-    rootK256Key: k256.scalar,
-    ...(attestation === undefined ? {} : { attestation }),
   };
 }

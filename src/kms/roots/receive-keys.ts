@@ -15,13 +15,13 @@ import { loadCertificateAuthority } from '../../lib/x509/certificate-authority.j
 import { parseCertificate } from '../../lib/x509/certificate.js';
 import { parsePemChain } from '../../lib/x509/pem.js';
 import { admitSource, type Admission, type AdmissionRules } from '../admission/admit.js';
-import { isDenial } from '../admission/denial.js';
+import { isDenial } from '../authorization/denial.js';
 import type { HeldHashes } from '../epochs/served-epochs.js';
 import { readSentRecord, type SentRecord, servedUpTo } from '../epochs/served-record.js';
 import { assertRegistered, hashesOf, type PublicRoots } from '../keys/keyring.js';
 import type { RootEpoch, RootKeys } from '../keys/root-keys.js';
 import type { HandedKeys, KeySource, KeySourceTarget } from './key-source.js';
-import { isPinned } from './root-pins.js';
+import { isPinned } from '../keys/root-pins.js';
 import { certifiedRoot, certifiedRootKeys, type UncertifiedRoot } from './generate-keys.js';
 
 export interface ReceiveKeysRequest extends Omit<KeySourceTarget, 'url' | 'admit'> {

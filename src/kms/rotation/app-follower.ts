@@ -2,12 +2,18 @@
 // 'listed' for a file, 'asked' for a policy service, and 'monotonic' for a contract or a development policy, whose
 // epochs cannot go back.
 import type { Log } from '../../lib/log/log.js';
-import { type AppAuthorizer, appEpochsBy, type CurrentRoot, type NamedEpochs } from '../admission/app-authorizer.js';
+import {
+  type AppAuthorizer,
+  appEpochsBy,
+  type CurrentRoot,
+  type NamedEpochs,
+} from '../authorization/app-authorizer.js';
 import { joinedLeaks, lastLeakedEpoch } from '../epochs/app-leak.js';
 import type { EpochGuard } from '../epochs/epoch-guard.js';
 import { describeRollback, stayProblems } from '../epochs/rollback-advice.js';
 import { type AppRollback, bindingPart, isAhead, rollbackOf, rollbacksIn } from '../epochs/rollbacks.js';
-import type { AppEntry, AppRecord, ServedEpochs } from '../epochs/served-epochs.js';
+import type { AppEntry, ServedEpochs } from '../epochs/served-epochs.js';
+import type { AppRecord } from '../keys/stored-epochs.js';
 import type { Keyring } from '../keys/keyring.js';
 import { withTimeLimit } from '../../lib/async/time-limit.js';
 import { messageChain } from '../../lib/errors/base.js';

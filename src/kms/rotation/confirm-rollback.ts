@@ -2,7 +2,7 @@
 import { messageChain } from '../../lib/errors/base.js';
 import { invalidArgument, ServiceError } from '../../lib/errors/service-error.js';
 import type { Log } from '../../lib/log/log.js';
-import { type AppAuthorizer, appEpochsBy, type CurrentRoot, oldestRootOf } from '../admission/app-authorizer.js';
+import { type AppAuthorizer, appEpochsBy, type CurrentRoot, oldestRootOf } from '../authorization/app-authorizer.js';
 import { lastLeakedEpoch, NO_LEAK } from '../epochs/app-leak.js';
 import type { LiveKeyring } from '../epochs/live-keyring.js';
 import { furthest } from '../epochs/rollbacks.js';

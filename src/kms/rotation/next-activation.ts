@@ -3,7 +3,7 @@
 import { messageChain } from '../../lib/errors/base.js';
 import { MAX_ROOT_LINKS } from '../../lib/x509/root-links.js';
 import type { Keyring } from '../keys/keyring.js';
-import type { KeyHistory } from '../reports/key-history.js';
+import type { KeyHistory } from './key-history.js';
 import type { LiveKeyring } from '../epochs/live-keyring.js';
 import type { ServedRecordStore } from '../epochs/served-epochs.js';
 import type { VersionSearch } from '../epochs/app-leak.js';

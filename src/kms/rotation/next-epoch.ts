@@ -1,5 +1,5 @@
 import { invalidArgument } from '../../lib/errors/service-error.js';
-import type { CurrentRoot } from '../admission/app-authorizer.js';
+import type { CurrentRoot } from '../authorization/app-authorizer.js';
 
 /** Says how a registered root is taken out of the policy. */
 export function howToWithdraw(epoch: number): string {

@@ -3,13 +3,13 @@
 import type { Keyring } from '../keys/keyring.js';
 import type { KmsConfig } from '../config/kms-config.js';
 import { messageChain } from '../../lib/errors/base.js';
-import type { AppAuthorizer, CurrentRoot } from '../admission/app-authorizer.js';
-import { registeredConflict, registryProblem } from '../reports/epoch-report.js';
+import type { AppAuthorizer, CurrentRoot } from '../authorization/app-authorizer.js';
+import { registeredConflict, registryProblem } from '../epochs/epoch-report.js';
 import type { LiveKeyring } from '../epochs/live-keyring.js';
 import type { RootRotation } from './root-rotation.js';
 import type { ServedEpochs } from '../epochs/served-epochs.js';
 import type { TrustDomain } from '../identity/trust-domain.js';
-import type { Problem, Readiness } from '../readiness/readiness.js';
+import type { Problem, Readiness } from '../health/readiness.js';
 import type { Log } from '../../lib/log/log.js';
 import { gauge, type Metric } from '../../lib/metrics/metric.js';
 import { joinCredentials } from '../roots/join-credentials.js';

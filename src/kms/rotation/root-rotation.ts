@@ -8,14 +8,14 @@ import { messageChain } from '../../lib/errors/base.js';
 import { invalidArgument } from '../../lib/errors/service-error.js';
 import type { Log } from '../../lib/log/log.js';
 import type { AdmissionRules } from '../admission/admit.js';
-import type { CurrentRoot, KmsOperation, WantedEpochs } from '../admission/app-authorizer.js';
+import type { CurrentRoot, KmsOperation, WantedEpochs } from '../authorization/app-authorizer.js';
 import { type Keyring, rootEpochHash } from '../keys/keyring.js';
 import { generateNextRoot } from '../roots/generate-keys.js';
 import { checkSourceToken, checkSourceUrl } from '../roots/join-request.js';
 import type { KeySource } from '../roots/key-source.js';
 import { type ReceiveKeysRequest, receiveRootKeys } from '../roots/receive-keys.js';
 import { type OwnEvidence, ownBootInfo, verifyOwnEvidence } from '../self/own-evidence.js';
-import type { Applications } from '../reports/application-report.js';
+import type { Applications } from './application-report.js';
 import {
   asNote,
   type EpochReport,
@@ -25,19 +25,13 @@ import {
   stateOf,
   unconfirmedProblem,
   withFindings,
-} from '../reports/epoch-report.js';
+} from '../epochs/epoch-report.js';
 import { rollBackApp, rollBackRoot, type RollbackRecord, type RollbackServices } from './confirm-rollback.js';
-import type { Findings } from '../reports/key-history.js';
+import type { Findings } from './key-history.js';
 import type { LiveKeyring } from '../epochs/live-keyring.js';
 import { howToWithdraw, nextEpoch } from './next-epoch.js';
 import type { EpochComparison } from '../replicas/epoch-comparison.js';
-import {
-  appEpochReport,
-  applicationsOf,
-  appRollbacks,
-  reportOf,
-  type ReportSources,
-} from '../reports/rotation-report.js';
+import { appEpochReport, applicationsOf, appRollbacks, reportOf, type ReportSources } from './rotation-report.js';
 
 export interface RotationServices extends ReportSources {
   readonly config: { readonly enforceSelfAuthorization: boolean; readonly persist: boolean };

@@ -6,8 +6,8 @@ import type { AttestationVerifier } from '../../attestation/evidence/attestation
 import { type BootInfo, bootInfo } from '../../attestation/evidence/boot-info.js';
 import type { AppInfoOptions } from '../../attestation/evidence/measurements.js';
 import type { VerifiedAttestation } from '../../attestation/evidence/verified.js';
-import type { AppAuthorizer } from '../admission/app-authorizer.js';
-import { againstSnpMinimum } from '../admission/snp-minimum.js';
+import type { AppAuthorizer } from '../authorization/app-authorizer.js';
+import { againstSnpMinimum } from '../authorization/snp-minimum.js';
 
 /** Port: evidence of the KMS's own machine. */
 export interface OwnEvidence {

@@ -7,7 +7,7 @@ import type { VerifiedAttestation } from '../../attestation/evidence/verified.js
 import { AppraisalError } from '../../lib/errors/appraisal-error.js';
 import { CollateralError } from '../../lib/errors/collateral-error.js';
 import { ServiceError } from '../../lib/errors/service-error.js';
-import type { AppAuthorizer } from '../admission/app-authorizer.js';
+import type { AppAuthorizer } from '../authorization/app-authorizer.js';
 import { NO_REPORT_DATA, type OwnEvidence, ownBootInfo } from './own-evidence.js';
 
 /** Milliseconds for which calls wait for a new verdict while the last one is valid: a vendor may be slow to fail. */

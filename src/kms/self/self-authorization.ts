@@ -1,10 +1,10 @@
 import type { BootInfo } from '../../attestation/evidence/boot-info.js';
 import { Recent } from '../../lib/async/recent.js';
 import { ServiceError } from '../../lib/errors/service-error.js';
-import type { AppAuthorizer, KmsOperation } from '../admission/app-authorizer.js';
-import { isDenial } from '../admission/denial.js';
+import type { AppAuthorizer, KmsOperation } from '../authorization/app-authorizer.js';
+import { isDenial } from '../authorization/denial.js';
 import type { OwnVerdict } from './own-verdict.js';
-import { assertGateOpen, type ReleaseGates } from '../admission/release-gate.js';
+import { assertGateOpen, type ReleaseGates } from '../authorization/release-gate.js';
 
 /**
  * Milliseconds for which an answer of the policy is reused for calls that anybody may make as often as they like; never

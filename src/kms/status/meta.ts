@@ -1,14 +1,13 @@
 import { Recent } from '../../lib/async/recent.js';
-import type { AppAuthorizer, AuthorizerInfo } from '../admission/app-authorizer.js';
+import type { AppAuthorizer, AuthorizerInfo } from '../authorization/app-authorizer.js';
 import type { BackupPolicy } from '../backup/holders.js';
 import { type BootstrapInfo, parseBootstrapInfo } from '../keys/bootstrap-info.js';
-import { explainOutage } from '../admission/denial.js';
-import type { LogCheckpoint } from './log-checkpoint.js';
+import { explainOutage } from '../authorization/denial.js';
+import type { LogCheckpoint } from '../audit/log-checkpoint.js';
 import type { HeldEpoch, Keyring } from '../keys/keyring.js';
 import { PUBLIC_ANSWER_MS } from '../self/self-authorization.js';
 import { perObject } from '../../lib/async/per-object.js';
-import { asNewest } from '../epochs/stored-roots.js';
-import { storedRoot } from '../roots/generate-keys.js';
+import { asNewest, storedRoot } from '../keys/stored-roots.js';
 
 /** Public information about a KMS. */
 export interface Meta {

@@ -2,7 +2,7 @@ import { randomBytes } from 'node:crypto';
 import { readdir, readFile, rm } from 'node:fs/promises';
 import { dirname, join } from 'node:path';
 import { KeyStoreError } from '../../lib/errors/key-store-error.js';
-import { newestRoot, withoutRoot, withRoot } from '../epochs/stored-roots.js';
+import { newestRoot, withoutRoot, withRoot } from '../keys/stored-roots.js';
 import type { StoredKeySet, StoredRoot } from '../keys/key-store.js';
 import type { DurableFiles } from '../../lib/files/durable-files.js';
 import { assertLocked } from './directory-lock.js';

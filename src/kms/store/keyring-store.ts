@@ -1,7 +1,7 @@
 import { readdir, rm } from 'node:fs/promises';
 import { join, resolve } from 'node:path';
 import { KeyStoreError } from '../../lib/errors/key-store-error.js';
-import { allRoots, asNewest } from '../epochs/stored-roots.js';
+import { allRoots, asNewest } from '../keys/stored-roots.js';
 import type { KeyStore, StoredKeySet } from '../keys/key-store.js';
 import { assertNoRootHalfAdded } from './add-root.js';
 import { assertLocked } from './directory-lock.js';

@@ -2,7 +2,7 @@ import { KeyStoreError } from '../../lib/errors/key-store-error.js';
 import type { LockFileRequest } from '../../native/binding.js';
 import type { KmsConfig } from '../config/kms-config.js';
 import { NativeModuleError } from '../../lib/errors/native-module-error.js';
-import { withoutRoot, withRoot } from '../epochs/stored-roots.js';
+import { withoutRoot, withRoot } from '../keys/stored-roots.js';
 import type { CertificateFile, KeyStore, StoredKeySet } from '../keys/key-store.js';
 import { pinnedKeyStore } from '../keys/pinned-key-store.js';
 import { loadNative } from '../../native/loader.js';

@@ -9,7 +9,7 @@ import type { Onboarding } from '../onboarding.js';
 import { bootstrapResponse } from '../../kms/handlers/bootstrap-response.js';
 import { strangerOptions } from '../../http/evidence-options.js';
 import { readyUrl } from '../../kms/handlers/ready-url.js';
-import type { ReadinessReport } from '../../kms/readiness/readiness.js';
+import type { ReadinessReport } from '../../kms/health/readiness.js';
 import { explainJoin, explainStore } from '../../kms/handlers/onboard-errors.js';
 import { anonymous, rpcs, type Served } from '../../http/rpcs.js';
 import type { PrpcMount } from '../../http/handler-options.js';

@@ -6,7 +6,7 @@ import { addressesOf, openSocket } from '../../http/client/open-connection.js';
 import type { Ending } from '../../lib/x509/ending.js';
 import type { DatabaseAddress, DatabaseServer } from './database-url.js';
 import { tlsOptions } from './tls-options.js';
-import type { WatchedServer } from '../../kms/endings/server-watch.js';
+import type { WatchedServer } from '../../kms/health/server-watch.js';
 import {
   certificatesIn,
   defaultCas,
@@ -16,7 +16,7 @@ import {
   serverEndings,
   type ShownChain,
   takeChain,
-} from '../../kms/endings/tls-chain.js';
+} from '../../kms/health/tls-chain.js';
 
 /** The message SSLRequest of PostgreSQL's protocol. A server that has TLS answers `S`. */
 const SSL_REQUEST = Buffer.from('0000000804d2162f', 'hex');

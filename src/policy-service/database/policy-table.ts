@@ -2,7 +2,7 @@
 import { z } from 'zod';
 import { messageChain } from '../../lib/errors/base.js';
 import { CommandError } from '../../lib/errors/command-error.js';
-import { MAX_REVISION, type Revision, revisionSchema } from '../../kms/policy/revision.js';
+import { MAX_REVISION, type Revision, revisionSchema } from '../../kms/authorization/revision.js';
 import type { DatabaseAddress } from './database-url.js';
 import { type Connection, type QueryResult, StatementFailed } from './port.js';
 import {

@@ -1,7 +1,7 @@
 // What a replica learns with the keys of another.
 import { existsSync, mkdirSync, rmSync, writeFileSync } from 'node:fs';
 import { afterEach, expect, it } from 'vitest';
-import { hasLeakMark } from '../../../src/kms/epochs/leak-mark.js';
+import { hasLeakMark } from '../../../src/kms/keys/leak-mark.js';
 import { readK256Key } from '../../../src/kms/store/key-files.js';
 import { testApp } from '../../support/development-kms.js';
 import { post, serving } from '../../support/kms/onboard-client.js';

@@ -8,7 +8,7 @@ import { expect, it, onTestFinished, vi } from 'vitest';
 import { sparePort } from '../../../src/cli/dev/free-port.js';
 import { revoke } from '../../../src/cli/policy/command.js';
 import { renumber } from '../../../src/cli/policy/renumber.js';
-import { MAX_REVISION, SEEN_HEADER } from '../../../src/kms/policy/revision.js';
+import { MAX_REVISION, SEEN_HEADER } from '../../../src/kms/authorization/revision.js';
 import { hex } from '../../../src/lib/encoding/hex.js';
 import { hasSeen, numberedKms, REVOKED, served, SETTLED } from '../../support/kms/numbered-policy.js';
 

@@ -11,7 +11,7 @@ import { stepToKeys } from '../../../src/cli/dev/next-steps.js';
 import { createWorkspace, writeApplication } from '../../../src/cli/dev/workspace.js';
 import { sealFile } from '../../../src/cli/env/seal.js';
 import { shellWord } from '../../../src/cli/shell-word.js';
-import { withLeakMark } from '../../../src/kms/epochs/leak-mark.js';
+import { withLeakMark } from '../../../src/kms/keys/leak-mark.js';
 import { sha256 } from '../../../src/lib/crypto/sha256.js';
 import { hex } from '../../../src/lib/encoding/hex.js';
 import { IMAGE, newRoot, osImage, project } from '../../support/cli/project.js';

@@ -26,7 +26,7 @@ import { trustRoot } from '../../../src/cli/fleet/state/trusted-roots.js';
 import { deviceAndImageOf } from '../../../src/cli/fleet/state/device-and-image.js';
 import { readBackup, writeBackup } from '../../../src/kms/backup/backup-file.js';
 import { sealBackup } from '../../../src/kms/backup/seal.js';
-import { MAY_STRAND } from '../../../src/kms/reports/key-history.js';
+import { MAY_STRAND } from '../../../src/kms/rotation/key-history.js';
 import { machineNamed } from '../../support/any-platform.js';
 import { testApp } from '../../support/development-kms.js';
 import { writeFleet } from '../../support/fleet/production-file.js';

@@ -10,8 +10,8 @@ import {
 } from '../../../src/attestation/evidence/boot-info.js';
 import { MAX_SENT_BOOT_RECORD } from '../../../src/attestation/gpu/boot-record.js';
 import { admit, type AdmissionRequest, admitSource, type ReleaseRules } from '../../../src/kms/admission/admit.js';
-import type { Authorization } from '../../../src/kms/admission/app-authorizer.js';
-import { explainOutage } from '../../../src/kms/admission/denial.js';
+import type { Authorization } from '../../../src/kms/authorization/app-authorizer.js';
+import { explainOutage } from '../../../src/kms/authorization/denial.js';
 import { AppraisalError } from '../../../src/lib/errors/appraisal-error.js';
 import { messageChain } from '../../../src/lib/errors/base.js';
 import { PolicyError } from '../../../src/lib/errors/policy-error.js';

@@ -1,6 +1,6 @@
 import { describe, expect, it } from 'vitest';
 import { admit, type AdmissionRequest, type ReleaseRules } from '../../../src/kms/admission/admit.js';
-import type { Authorization } from '../../../src/kms/admission/app-authorizer.js';
+import type { Authorization } from '../../../src/kms/authorization/app-authorizer.js';
 import { IMAGE } from '../../support/development-kms.js';
 import {
   debugNitro,

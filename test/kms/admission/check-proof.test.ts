@@ -5,7 +5,7 @@ import { isOrdered } from '../../../src/attestation/evidence/ordered.js';
 import { parseNsmDocument } from '../../../src/attestation/nitro/document.js';
 import { orderedEvidence } from '../../../src/attester/ordered-evidence.js';
 import { checkProof, type ProofRequest } from '../../../src/kms/admission/check-proof.js';
-import { withLeakMark } from '../../../src/kms/epochs/leak-mark.js';
+import { withLeakMark } from '../../../src/kms/keys/leak-mark.js';
 import { Keyring } from '../../../src/kms/keys/keyring.js';
 import { certifiedRoot } from '../../../src/kms/roots/generate-keys.js';
 import { makeProof } from '../../../src/lib/crypto/key-proof.js';

@@ -1,7 +1,7 @@
 import { join } from 'node:path';
 import { expect, it } from 'vitest';
 import { keyHistory } from '../../../src/kms/audit/log-history.js';
-import { survivesNewKeys } from '../../../src/kms/reports/key-history.js';
+import { survivesNewKeys } from '../../../src/kms/rotation/key-history.js';
 import type { Release } from '../../../src/kms/release/release-log.js';
 import { openLog, releaseOf } from '../../support/kms/audit-log.js';
 import { scratch } from '../../support/native/addon.js';

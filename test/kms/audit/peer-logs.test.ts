@@ -1,7 +1,7 @@
 import { readFileSync, writeFileSync } from 'node:fs';
 import { join } from 'node:path';
 import { expect, it, onTestFinished, vi } from 'vitest';
-import type { LogCheckpoint } from '../../../src/kms/status/log-checkpoint.js';
+import type { LogCheckpoint } from '../../../src/kms/audit/log-checkpoint.js';
 import { SILENT } from '../../../src/lib/log/log.js';
 import { metricsText } from '../../../src/lib/metrics/metric.js';
 import { checkpointFile } from '../../../src/kms/audit/checkpoint-file.js';

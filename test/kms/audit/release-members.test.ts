@@ -1,6 +1,6 @@
 import { expect, it } from 'vitest';
 import { admit } from '../../../src/kms/admission/admit.js';
-import { AuditKeys } from '../../../src/kms/status/log-checkpoint.js';
+import { AuditKeys } from '../../../src/kms/audit/log-checkpoint.js';
 import { releaseMembers } from '../../../src/kms/audit/release-members.js';
 import { nitroTpm, rulesOf, snp, tdx, verified } from '../../support/kms/callers.js';
 import { keys } from '../../support/kms/root-keys.js';

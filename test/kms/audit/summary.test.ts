@@ -8,7 +8,7 @@ import { appsHeldTo, keyHistory, versionsBeforeMark } from '../../../src/kms/aud
 import { deleteFiles } from '../../../src/kms/audit/retention.js';
 import { keepSummarized, summarize } from '../../../src/kms/audit/summary.js';
 import { loadSummary } from '../../../src/kms/audit/summary-file.js';
-import { historyOf, survivesNewKeys } from '../../../src/kms/reports/key-history.js';
+import { historyOf, survivesNewKeys } from '../../../src/kms/rotation/key-history.js';
 import { newDirectory } from '../../support/kms/audit-log.js';
 
 const [APP, OTHER] = ['a'.repeat(40), 'b'.repeat(40)];

@@ -1,7 +1,7 @@
 import { cpSync, readdirSync, readFileSync, renameSync, rmSync, truncateSync, writeFileSync } from 'node:fs';
 import { join } from 'node:path';
 import { afterAll, expect, it, onTestFinished } from 'vitest';
-import type { LogCheckpoint } from '../../../src/kms/status/log-checkpoint.js';
+import type { LogCheckpoint } from '../../../src/kms/audit/log-checkpoint.js';
 import { readSegment } from '../../../src/kms/audit/segment.js';
 import { verifyLog } from '../../../src/kms/audit/verify-log.js';
 import { newDirectory, openLog, releaseTo, root } from '../../support/kms/audit-log.js';

@@ -1,6 +1,6 @@
 // The root of a request that names none. `grant-epochs.test.ts` has the refusals after a leak.
 import { expect, it } from 'vitest';
-import type { Authorization } from '../../../src/kms/admission/app-authorizer.js';
+import type { Authorization } from '../../../src/kms/authorization/app-authorizer.js';
 import { type EpochRequest, grantEpochs, type GrantRules } from '../../../src/kms/epochs/grant-epochs.js';
 import { Keyring } from '../../../src/kms/keys/keyring.js';
 import { MACHINE } from '../../support/chain/machines.js';

@@ -1,5 +1,5 @@
 import { expect, it } from 'vitest';
-import { type AppAuthorizer, appEpochsBy } from '../../../src/kms/admission/app-authorizer.js';
+import { type AppAuthorizer, appEpochsBy } from '../../../src/kms/authorization/app-authorizer.js';
 import type { PeerRecords } from '../../../src/kms/epochs/epoch-guard.js';
 import { Keyring } from '../../../src/kms/keys/keyring.js';
 import { createDevPolicy } from '../../../src/kms/policy/kms-policy.js';

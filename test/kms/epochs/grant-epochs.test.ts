@@ -2,7 +2,7 @@ import { expect, it } from 'vitest';
 import type { VerifiedAttestation } from '../../../src/attestation/evidence/verified.js';
 import type { AdmissionRequest } from '../../../src/kms/admission/admit.js';
 import { grantEpochs } from '../../../src/kms/epochs/grant-epochs.js';
-import { hasLeakMark, withLeakMark } from '../../../src/kms/epochs/leak-mark.js';
+import { hasLeakMark, withLeakMark } from '../../../src/kms/keys/leak-mark.js';
 import { Keyring } from '../../../src/kms/keys/keyring.js';
 import { hex } from '../../../src/lib/encoding/hex.js';
 import { MACHINE } from '../../support/chain/machines.js';

@@ -1,7 +1,8 @@
 import { expect, it, vi } from 'vitest';
-import { withLeakMark } from '../../../src/kms/epochs/leak-mark.js';
+import { withLeakMark } from '../../../src/kms/keys/leak-mark.js';
 import { loadRoots } from '../../../src/kms/epochs/served-roots.js';
-import { certifiedRoot, storedRoot } from '../../../src/kms/roots/generate-keys.js';
+import { certifiedRoot } from '../../../src/kms/roots/generate-keys.js';
+import { storedRoot } from '../../../src/kms/keys/stored-roots.js';
 import { K256Key } from '../../../src/lib/crypto/sign-message.js';
 import { certificateEnd } from '../../../src/lib/x509/certificate-end.js';
 import { hashOf, holding, lettersOf, registryOf, rootOf } from '../../support/kms/held-roots.js';

@@ -1,11 +1,11 @@
 // The epoch guard records a leak that the policy names, and waits for the peers before it decides.
 // `epoch-guard.test.ts` has the rollbacks.
 import { expect, it } from 'vitest';
-import type { NamedEpochs } from '../../../src/kms/admission/app-authorizer.js';
+import type { NamedEpochs } from '../../../src/kms/authorization/app-authorizer.js';
 import type { EarlierVersion } from '../../../src/kms/epochs/app-leak.js';
 import { EpochGuard, type GuardServices } from '../../../src/kms/epochs/epoch-guard.js';
 import { guardedPolicy } from '../../../src/kms/epochs/release-policy.js';
-import type { AppRecord } from '../../../src/kms/epochs/served-epochs.js';
+import type { AppRecord } from '../../../src/kms/keys/stored-epochs.js';
 import { Keyring } from '../../../src/kms/keys/keyring.js';
 import { createDevPolicy } from '../../../src/kms/policy/kms-policy.js';
 import { PolicyError } from '../../../src/lib/errors/policy-error.js';

@@ -2,8 +2,7 @@ import { X509Certificate } from 'node:crypto';
 import { expect, it } from 'vitest';
 import { p256KeyToPem } from '../../../src/lib/crypto/p256-pem.js';
 import { loadRoots, serveRoots } from '../../../src/kms/epochs/served-roots.js';
-import { newestRoot, withoutRoot, withRoot } from '../../../src/kms/epochs/stored-roots.js';
-import { storedRoot } from '../../../src/kms/roots/generate-keys.js';
+import { newestRoot, storedRoot, withoutRoot, withRoot } from '../../../src/kms/keys/stored-roots.js';
 import { certificateEnd } from '../../../src/lib/x509/certificate-end.js';
 import { rootOf, storing } from '../../support/kms/held-roots.js';
 

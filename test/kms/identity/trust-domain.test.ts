@@ -4,7 +4,7 @@ import { keccak_256 } from '@noble/hashes/sha3.js';
 import { expect, it } from 'vitest';
 import { P256Key } from '../../../src/lib/crypto/p256.js';
 import { K256Key } from '../../../src/lib/crypto/sign-message.js';
-import { withLeakMark } from '../../../src/kms/epochs/leak-mark.js';
+import { withLeakMark } from '../../../src/kms/keys/leak-mark.js';
 import { checkChallenge } from '../../../src/kms/identity/challenge.js';
 import { TrustDomain } from '../../../src/kms/identity/trust-domain.js';
 import { Keyring, rootEpochHash } from '../../../src/kms/keys/keyring.js';

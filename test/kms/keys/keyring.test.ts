@@ -2,7 +2,7 @@ import { describe, expect, it } from 'vitest';
 import type { BootInfo } from '../../../src/attestation/evidence/boot-info.js';
 import { P256Key } from '../../../src/lib/crypto/p256.js';
 import { K256Key } from '../../../src/lib/crypto/sign-message.js';
-import type { AppAuthorizer, CurrentEpochs } from '../../../src/kms/admission/app-authorizer.js';
+import type { AppAuthorizer, CurrentEpochs } from '../../../src/kms/authorization/app-authorizer.js';
 import { assertRegistered, currentRootEpoch, Keyring, rootEpochHash } from '../../../src/kms/keys/keyring.js';
 import { createDevPolicy } from '../../../src/kms/policy/kms-policy.js';
 import { registryOf, rootsOf, servedOf } from '../../support/kms/held-roots.js';

@@ -1,5 +1,5 @@
 import { describe, expect, it } from 'vitest';
-import { contentHash, readRevision, revisionOf, writeRevision } from '../../../src/kms/policy/revision.js';
+import { contentHash, readRevision, revisionOf, writeRevision } from '../../../src/kms/authorization/revision.js';
 import { SeenRevision } from '../../../src/kms/policy/seen-revision.js';
 import { PolicyWentBack } from '../../../src/lib/errors/policy-error.js';
 import { SILENT } from '../../../src/lib/log/log.js';

@@ -1,7 +1,7 @@
 import { expect, it } from 'vitest';
 import { K256Key } from '../../../src/lib/crypto/sign-message.js';
-import type { CurrentEpochs, WantedEpochs } from '../../../src/kms/admission/app-authorizer.js';
-import { withLeakMark } from '../../../src/kms/epochs/leak-mark.js';
+import type { CurrentEpochs, WantedEpochs } from '../../../src/kms/authorization/app-authorizer.js';
+import { withLeakMark } from '../../../src/kms/keys/leak-mark.js';
 import { Handover } from '../../../src/kms/release/handover.js';
 import { Keyring, rootEpochHash } from '../../../src/kms/keys/keyring.js';
 import { releaseKmsKeys } from '../../../src/kms/release/release-kms-keys.js';

@@ -1,5 +1,5 @@
 import { expect, it } from 'vitest';
-import { withLeakMark } from '../../../src/kms/epochs/leak-mark.js';
+import { withLeakMark } from '../../../src/kms/keys/leak-mark.js';
 import { EpochComparison } from '../../../src/kms/replicas/epoch-comparison.js';
 import { Keyring } from '../../../src/kms/keys/keyring.js';
 import { K256Key } from '../../../src/lib/crypto/sign-message.js';

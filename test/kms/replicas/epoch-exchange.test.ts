@@ -1,7 +1,7 @@
 import { randomBytes } from 'node:crypto';
 import fc from 'fast-check';
 import { expect, it, onTestFinished, vi } from 'vitest';
-import { withLeakMark } from '../../../src/kms/epochs/leak-mark.js';
+import { withLeakMark } from '../../../src/kms/keys/leak-mark.js';
 import { isAhead } from '../../../src/kms/epochs/rollbacks.js';
 import { readSentRecord, writeSentRecord } from '../../../src/kms/epochs/served-record.js';
 import { Keyring } from '../../../src/kms/keys/keyring.js';

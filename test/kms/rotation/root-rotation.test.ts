@@ -1,13 +1,13 @@
 import { describe, expect, it, vi } from 'vitest';
 import { p256KeyToPem } from '../../../src/lib/crypto/p256-pem.js';
 import { PolicyError } from '../../../src/lib/errors/policy-error.js';
-import type { AppAuthorizer } from '../../../src/kms/admission/app-authorizer.js';
+import type { AppAuthorizer } from '../../../src/kms/authorization/app-authorizer.js';
 import { guardsOf } from '../../support/kms/guards.js';
 import type { RollbackRecord } from '../../../src/kms/rotation/confirm-rollback.js';
 import { NO_EPOCH_LOGS } from '../../../src/kms/audit/epoch-log-files.js';
 import { NextActivation } from '../../../src/kms/rotation/next-activation.js';
 import { RootRotation } from '../../../src/kms/rotation/root-rotation.js';
-import { storedRoot } from '../../../src/kms/roots/generate-keys.js';
+import { storedRoot } from '../../../src/kms/keys/stored-roots.js';
 import type { KeySource } from '../../../src/kms/roots/key-source.js';
 import { rulesOf, tdx, verified } from '../../support/kms/callers.js';
 import {

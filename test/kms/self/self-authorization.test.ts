@@ -4,7 +4,7 @@ import { createAttestationVerifier } from '../../../src/attestation/evidence/att
 import { messageChain } from '../../../src/lib/errors/base.js';
 import { EvidenceSourceError } from '../../../src/lib/errors/evidence-source-error.js';
 import { PolicyError } from '../../../src/lib/errors/policy-error.js';
-import type { AppAuthorizer } from '../../../src/kms/admission/app-authorizer.js';
+import type { AppAuthorizer } from '../../../src/kms/authorization/app-authorizer.js';
 import type { OwnEvidence } from '../../../src/kms/self/own-evidence.js';
 import { OwnVerdict } from '../../../src/kms/self/own-verdict.js';
 import { backupsOnly, createSelfAuthorization } from '../../../src/kms/self/self-authorization.js';

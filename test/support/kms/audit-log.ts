@@ -3,7 +3,7 @@ import { open } from 'node:fs/promises';
 import { tmpdir } from 'node:os';
 import { join } from 'node:path';
 import { K256Key } from '../../../src/lib/crypto/sign-message.js';
-import { AuditKeys } from '../../../src/kms/status/log-checkpoint.js';
+import { AuditKeys } from '../../../src/kms/audit/log-checkpoint.js';
 import type { Release } from '../../../src/kms/release/release-log.js';
 import { AuditLog } from '../../../src/kms/audit/audit-log.js';
 import { SegmentFiles } from '../../../src/kms/audit/segment-files.js';

@@ -12,7 +12,7 @@ import { recordingJson } from '../../../src/attestation/recording.js';
 import { DstackError } from '../../../src/lib/errors/base.js';
 import { PolicyError } from '../../../src/lib/errors/policy-error.js';
 import type { ReleaseRules } from '../../../src/kms/admission/admit.js';
-import type { Authorization } from '../../../src/kms/admission/app-authorizer.js';
+import type { Authorization } from '../../../src/kms/authorization/app-authorizer.js';
 import { OwnVerdict } from '../../../src/kms/self/own-verdict.js';
 import { createSelfAuthorization, type SelfAuthorization } from '../../../src/kms/self/self-authorization.js';
 import { createDevPolicy } from '../../../src/kms/policy/kms-policy.js';

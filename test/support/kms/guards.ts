@@ -1,4 +1,4 @@
-import type { AppAuthorizer } from '../../../src/kms/admission/app-authorizer.js';
+import type { AppAuthorizer } from '../../../src/kms/authorization/app-authorizer.js';
 import { NO_EPOCH_LOGS } from '../../../src/kms/audit/epoch-log-files.js';
 import { EpochGuard, type PeerRecords } from '../../../src/kms/epochs/epoch-guard.js';
 import type { ServedEpochs } from '../../../src/kms/epochs/served-epochs.js';

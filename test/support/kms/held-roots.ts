@@ -1,8 +1,9 @@
 import { randomBytes, X509Certificate } from 'node:crypto';
-import type { CurrentEpochs } from '../../../src/kms/admission/app-authorizer.js';
-import { withLeakMark } from '../../../src/kms/epochs/leak-mark.js';
+import type { CurrentEpochs } from '../../../src/kms/authorization/app-authorizer.js';
+import { withLeakMark } from '../../../src/kms/keys/leak-mark.js';
 import { LiveKeyring } from '../../../src/kms/epochs/live-keyring.js';
-import { NOTHING_SERVED, ServedEpochs, type ServedRecord } from '../../../src/kms/epochs/served-epochs.js';
+import { NOTHING_SERVED, ServedEpochs } from '../../../src/kms/epochs/served-epochs.js';
+import type { ServedRecord } from '../../../src/kms/keys/stored-epochs.js';
 import { type ServedRoots, serveRoots } from '../../../src/kms/epochs/served-roots.js';
 import { rootEpochHash } from '../../../src/kms/keys/keyring.js';
 import { generateRootKeys, storedKeySet } from '../../../src/kms/roots/generate-keys.js';

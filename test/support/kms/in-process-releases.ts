@@ -2,7 +2,7 @@
 import { randomBytes } from 'node:crypto';
 import type { AttestationVerifier } from '../../../src/attestation/evidence/attestation-verifier.js';
 import { isSent } from '../../../src/attestation/ra-tls/sent-evidence.js';
-import type { Authorization } from '../../../src/kms/admission/app-authorizer.js';
+import type { Authorization } from '../../../src/kms/authorization/app-authorizer.js';
 import { ReservedNames } from '../../../src/kms/release/certificate-names.js';
 import type { KmsDependencies } from '../../../src/kms/handlers/kms.js';
 import { Handover } from '../../../src/kms/release/handover.js';

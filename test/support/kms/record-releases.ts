@@ -3,7 +3,7 @@ import { join } from 'node:path';
 import { K256Key } from '../../../src/lib/crypto/sign-message.js';
 import { SegmentFiles } from '../../../src/kms/audit/segment-files.js';
 import { AuditLog } from '../../../src/kms/audit/audit-log.js';
-import { AuditKeys } from '../../../src/kms/status/log-checkpoint.js';
+import { AuditKeys } from '../../../src/kms/audit/log-checkpoint.js';
 import { lockIfPossible } from '../../../src/kms/store/open-key-store.js';
 import { SILENT } from '../../../src/lib/log/log.js';
 import { releaseOf } from './audit-log.js';

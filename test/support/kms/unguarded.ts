@@ -1,4 +1,4 @@
-import type { AppAuthorizer } from '../../../src/kms/admission/app-authorizer.js';
+import type { AppAuthorizer } from '../../../src/kms/authorization/app-authorizer.js';
 import type { ReleasePolicy } from '../../../src/kms/epochs/release-policy.js';
 import { Keyring } from '../../../src/kms/keys/keyring.js';
 import { generateRootKeys } from '../../../src/kms/roots/generate-keys.js';

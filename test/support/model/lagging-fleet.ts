@@ -7,7 +7,7 @@ import { expect } from 'vitest';
 import { startPolicyService } from '../../../src/policy-service/policy-service.js';
 import { rollBackEpoch } from '../../../src/cli/kms/epochs.js';
 import { leakedEpochIn, NO_LEAK } from '../../../src/kms/epochs/app-leak.js';
-import { MAY_STRAND } from '../../../src/kms/reports/key-history.js';
+import { MAY_STRAND } from '../../../src/kms/rotation/key-history.js';
 import { hex } from '../../../src/lib/encoding/hex.js';
 import { attestedClient, machineOf, testApp } from '../development-kms.js';
 import { Replica, stops } from '../kms/replica.js';

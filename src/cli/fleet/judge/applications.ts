@@ -1,7 +1,7 @@
 // Would an application lose its keys (be stranded) when the next root is activated, and does one stay on a leaked root?
-import { type Applications, judgeApplications } from '../../../kms/reports/application-report.js';
-import { awaitedEpoch } from '../../../kms/reports/epoch-report.js';
-import { appList, type KeyHistory } from '../../../kms/reports/key-history.js';
+import { type Applications, judgeApplications } from '../../../kms/rotation/application-report.js';
+import { awaitedEpoch } from '../../../kms/epochs/epoch-report.js';
+import { appList, type KeyHistory } from '../../../kms/rotation/key-history.js';
 import { shellWord } from '../../shell-word.js';
 import type { FleetApplications } from '../state/applications.js';
 import { type Finding, finding, POLICY } from '../finding.js';

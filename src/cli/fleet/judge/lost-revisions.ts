@@ -1,5 +1,5 @@
 // Each replica, each instance of the policy service and each backup remembers a revision. Does the policy lack one?
-import type { Revision } from '../../../kms/policy/revision.js';
+import type { Revision } from '../../../kms/authorization/revision.js';
 import type { Picture } from '../state/picture.js';
 import { serves, type Serving } from '../state/replicas.js';
 

@@ -1,5 +1,5 @@
 // Is the workstation's policy the one that the replicas decide by? If not, which of the two is newer?
-import { MAX_REVISION, renumberCommand } from '../../../kms/policy/revision.js';
+import { MAX_REVISION, renumberCommand } from '../../../kms/authorization/revision.js';
 import { shellWord } from '../../shell-word.js';
 import { type Finding, finding } from '../finding.js';
 import type { PolicyFile } from '../state/picture.js';

@@ -6,7 +6,7 @@ import {
   renumberCommand,
   type Revision,
   writeRevision,
-} from '../../../kms/policy/revision.js';
+} from '../../../kms/authorization/revision.js';
 import { shellWord } from '../../shell-word.js';
 import { policyDraft } from '../../shared/fleet-folder/paths.js';
 import { editLines, lostEdits, replaceFileCommand } from '../policy/lost-edits.js';

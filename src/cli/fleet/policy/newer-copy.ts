@@ -1,7 +1,7 @@
 // Looks in the fleet's folder for a copy of the policy with revisions that the policy has lost.
 import { isMadeFrom } from '../../../kms/policy/file/lineage.js';
 import type { PolicyParts } from '../../../kms/policy/file/policy-format.js';
-import { MAX_REVISION, type Revision } from '../../../kms/policy/revision.js';
+import { MAX_REVISION, type Revision } from '../../../kms/authorization/revision.js';
 import { DstackError, orNull } from '../../../lib/errors/base.js';
 import type { PolicyDocument } from '../../policy/document.js';
 import { loadPolicyFile } from '../../policy/edit.js';

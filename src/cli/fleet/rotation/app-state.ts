@@ -4,7 +4,7 @@ import { KMS } from '../../../../gen/dstack/kms/v1/kms_pb.js';
 import { openPinnedKms } from '../../../client/pinned-kms.js';
 import { leakedEpochIn } from '../../../kms/epochs/app-leak.js';
 import { allowsImage } from '../../../kms/policy/file/file-denial-reasons.js';
-import { appEpochFindings, bootFlowOf, type Caller, historyOf, mayStrand } from '../../../kms/reports/key-history.js';
+import { appEpochFindings, bootFlowOf, type Caller, historyOf, mayStrand } from '../../../kms/rotation/key-history.js';
 import { noteAppEpochs } from '../state/app-epochs.js';
 import { gatherApplications } from '../state/applications.js';
 import { demandWorkingFleet } from '../state/demand.js';

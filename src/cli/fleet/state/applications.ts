@@ -3,8 +3,8 @@
 import { Admin, type ListApplicationsResponse } from '../../../../gen/dstack/kms/v1/admin_pb.js';
 import { keyHistory } from '../../../kms/audit/log-history.js';
 import type { PolicyParts } from '../../../kms/policy/file/policy-format.js';
-import type { Applications } from '../../../kms/reports/application-report.js';
-import { type Caller, historyOf, type KeyHistory, mayStrand } from '../../../kms/reports/key-history.js';
+import type { Applications } from '../../../kms/rotation/application-report.js';
+import { type Caller, historyOf, type KeyHistory, mayStrand } from '../../../kms/rotation/key-history.js';
 import { CommandError } from '../../../lib/errors/command-error.js';
 import type { FleetFile } from '../../shared/fleet-file/fleet-file.js';
 import { listedCallers, logFolders } from '../folder/logs.js';

@@ -3,7 +3,7 @@
 import { storedLogs } from '../../../kms/audit/log-pages.js';
 import { isMadeFrom } from '../../../kms/policy/file/lineage.js';
 import type { PolicyParts } from '../../../kms/policy/file/policy-format.js';
-import type { Revision } from '../../../kms/policy/revision.js';
+import type { Revision } from '../../../kms/authorization/revision.js';
 import { CommandError } from '../../../lib/errors/command-error.js';
 import { NoPolicyYet } from '../../policy/document.js';
 import { loadPolicy } from '../../policy/edit.js';

@@ -1,6 +1,6 @@
 // The states in which the commands can find a machine, and simple questions about them. look.ts finds the state out.
 import type { GetStatusResponse } from '../../../../gen/dstack/kms/v1/admin_pb.js';
-import type { Revision } from '../../../kms/policy/revision.js';
+import type { Revision } from '../../../kms/authorization/revision.js';
 import type { RemoteLogs } from '../../audit/remote-logs.js';
 import type { AdminCall } from '../../shared/admin/admin-client.js';
 import type { Code } from '../finding.js';

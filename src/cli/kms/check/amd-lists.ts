@@ -3,7 +3,7 @@ import { SNP_PRODUCTS, type SnpProduct } from '../../../attestation/sev-snp/prod
 import { HttpClient } from '../../../http/client/client.js';
 import { addressOf, UnwantedStatus } from '../../../http/client/failures.js';
 import type { KmsConfig } from '../../../kms/config/kms-config.js';
-import { WITHOUT_AMD_LIST } from '../../../kms/readiness/checks.js';
+import { WITHOUT_AMD_LIST } from '../../../kms/status/checks.js';
 import { messageChain } from '../../../lib/errors/base.js';
 import { CollateralError } from '../../../lib/errors/collateral-error.js';
 import { SILENT } from '../../../lib/log/log.js';

@@ -2,7 +2,7 @@ import { auditDirectory } from '../../../kms/audit/directory.js';
 import { logDirectory, loggedEpochs } from '../../../kms/audit/epoch-logs.js';
 import { SegmentFiles } from '../../../kms/audit/segment-files.js';
 import type { KmsConfig } from '../../../kms/config/kms-config.js';
-import { auditProblem } from '../../../kms/readiness/checks.js';
+import { auditProblem } from '../../../kms/status/checks.js';
 import { lockIfPossible } from '../../../kms/store/open-key-store.js';
 import { askPolicy } from './policy.js';
 import { type Outcome, outcomeOf, type Trial, trial } from './trial.js';

@@ -1,5 +1,5 @@
 import { type Environment, proxyOfEnvironment } from '../../../http/client/environment.js';
-import type { CheckName } from '../../../kms/readiness/readiness.js';
+import type { CheckName } from '../../../kms/health/readiness.js';
 import { requireSecp256k1Binding } from '../../../lib/crypto/secp256k1-choice.js';
 import { sourceOf, type ConfigDocument } from '../../../lib/config/config-files.js';
 import { type KmsConfig, parseKmsConfig, readKmsConfig } from '../../../kms/config/kms-config.js';

@@ -10,7 +10,7 @@ import type { Sources } from '../../../attestation/sources.js';
 import type { Environment } from '../../../http/client/environment.js';
 import { defaultAgentAddress } from '../../../kms/self/agent-http.js';
 import type { KmsConfig } from '../../../kms/config/kms-config.js';
-import { ownGateProblem } from '../../../kms/admission/release-gate.js';
+import { ownGateProblem } from '../../../kms/authorization/release-gate.js';
 import { AppraisalError } from '../../../lib/errors/appraisal-error.js';
 import { messageChain } from '../../../lib/errors/base.js';
 import { CollateralError } from '../../../lib/errors/collateral-error.js';

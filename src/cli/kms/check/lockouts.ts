@@ -3,7 +3,7 @@
 import { allowedPlatforms } from '../../../attestation/platform-rules.js';
 import type { BootInfo } from '../../../attestation/evidence/boot-info.js';
 import { type Platform, platformOf } from '../../../attestation/tee-variant.js';
-import { assertPassesGate, type ReleaseGates } from '../../../kms/admission/release-gate.js';
+import { assertPassesGate, type ReleaseGates } from '../../../kms/authorization/release-gate.js';
 import { DEFAULT_PLATFORMS, platformDenialReasons } from '../../../kms/policy/file/platform-denial-reasons.js';
 import type { PolicyParts } from '../../../kms/policy/file/policy-format.js';
 import { AppraisalError } from '../../../lib/errors/appraisal-error.js';

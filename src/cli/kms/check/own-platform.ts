@@ -1,7 +1,7 @@
 import { teeVariantOf } from '../../../attestation/evidence/attestation.js';
 import { PLATFORM_NAMES } from '../../../attestation/tee-variant.js';
 import type { KmsConfig } from '../../../kms/config/kms-config.js';
-import { ownGateProblem } from '../../../kms/admission/release-gate.js';
+import { ownGateProblem } from '../../../kms/authorization/release-gate.js';
 import type { OwnMachine } from './evidence.js';
 import { hasStoredKeys } from './key-directory.js';
 import { fault, type Trial } from './trial.js';

@@ -1,5 +1,5 @@
-import type { AppAuthorizer } from '../../../kms/admission/app-authorizer.js';
-import type { ServedRecord } from '../../../kms/epochs/served-epochs.js';
+import type { AppAuthorizer } from '../../../kms/authorization/app-authorizer.js';
+import type { ServedRecord } from '../../../kms/keys/stored-epochs.js';
 import { createKmsPolicy, type KmsPolicy } from '../../../kms/policy/kms-policy.js';
 import { SILENT } from '../../../lib/log/log.js';
 import { describeChain } from '../../../kms/config/chain-config.js';
@@ -15,7 +15,7 @@ import { webhookAddress } from '../../../kms/policy/webhook/webhook-address.js';
 import { WebhookStatusError } from '../../../kms/policy/webhook/webhook-exchange.js';
 import { NOBODY } from '../../../kms/policy/webhook/webhook-generation.js';
 import { createWebhookPolicy, type WebhookOptions } from '../../../kms/policy/webhook/webhook-policy.js';
-import { isDenial } from '../../../kms/admission/denial.js';
+import { isDenial } from '../../../kms/authorization/denial.js';
 import { messageChain } from '../../../lib/errors/base.js';
 import { PolicyError } from '../../../lib/errors/policy-error.js';
 import { buildVersion } from '../../../lib/files/build-version.js';

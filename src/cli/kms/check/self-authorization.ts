@@ -1,10 +1,10 @@
 import type { KmsConfig } from '../../../kms/config/kms-config.js';
-import type { ServedRecord } from '../../../kms/epochs/served-epochs.js';
+import type { ServedRecord } from '../../../kms/keys/stored-epochs.js';
 import { OwnVerdict } from '../../../kms/self/own-verdict.js';
-import { policyProblem } from '../../../kms/readiness/checks.js';
-import { releaseGatesOf } from '../../../kms/admission/release-gate.js';
+import { policyProblem } from '../../../kms/status/checks.js';
+import { releaseGatesOf } from '../../../kms/authorization/release-gate.js';
 import { createSelfAuthorization, NO_SELF_AUTHORIZATION } from '../../../kms/self/self-authorization.js';
-import { servedBefore } from '../../../kms/store/served-before.js';
+import { servedBefore } from '../../../app/kms/served-before.js';
 import type { OwnMachine } from './evidence.js';
 import { hasStoredKeys } from './key-directory.js';
 import { openPolicy } from './policy.js';

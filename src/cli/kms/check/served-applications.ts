@@ -1,7 +1,7 @@
 import { existsSync } from 'node:fs';
 import type { BootInfo } from '../../../attestation/evidence/boot-info.js';
 import { platformOf } from '../../../attestation/tee-variant.js';
-import { isDenial } from '../../../kms/admission/denial.js';
+import { isDenial } from '../../../kms/authorization/denial.js';
 import { auditDirectory } from '../../../kms/audit/directory.js';
 import type { KmsConfig } from '../../../kms/config/kms-config.js';
 import { DEFAULT_PLATFORMS } from '../../../kms/policy/file/platform-denial-reasons.js';

@@ -1,4 +1,4 @@
-import type { Problem } from '../../../kms/readiness/readiness.js';
+import type { Problem } from '../../../kms/health/readiness.js';
 import { messageChain } from '../../../lib/errors/base.js';
 
 /**

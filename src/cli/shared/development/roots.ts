@@ -4,7 +4,7 @@ import { existsSync, readFileSync } from 'node:fs';
 import { join } from 'node:path';
 import { z } from 'zod';
 import { readRootPin } from '../../../client/root-pin.js';
-import { hasLeakMark } from '../../../kms/epochs/leak-mark.js';
+import { hasLeakMark } from '../../../kms/keys/leak-mark.js';
 import { hex } from '../../../lib/encoding/hex.js';
 import { KEYS } from './folder.js';
 import { readKeptJson } from '../fleet-folder/disk.js';

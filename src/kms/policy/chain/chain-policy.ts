@@ -1,8 +1,8 @@
 import type { ChainConfig } from '../../config/chain-config.js';
 import { PolicyError } from '../../../lib/errors/policy-error.js';
-import type { AppAuthorizer, Authorization, CurrentRoot, PolicyAdvice } from '../../admission/app-authorizer.js';
+import type { AppAuthorizer, Authorization, CurrentRoot, PolicyAdvice } from '../../authorization/app-authorizer.js';
 import { SYSTEM_TIMING } from '../../../lib/async/timing.js';
-import type { Problem } from '../../readiness/readiness.js';
+import type { Problem } from '../../health/readiness.js';
 import { isAboutEntry } from '../contract-advice.js';
 import type { View } from './block.js';
 import type { Chain, ChainSurroundings } from './chain.js';

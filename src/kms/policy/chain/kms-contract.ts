@@ -1,6 +1,6 @@
 import type { SnpTcbRequirement, SnpTcbRequirements } from '../../../attestation/sev-snp/tcb-requirements.js';
 import { PolicyError } from '../../../lib/errors/policy-error.js';
-import type { AuthorizerInfo, CurrentEpochs } from '../../admission/app-authorizer.js';
+import type { AuthorizerInfo, CurrentEpochs } from '../../authorization/app-authorizer.js';
 import type { ChainConfig } from '../../config/chain-config.js';
 import { readPublishedMinimum } from '../webhook/webhook-snp-minimum.js';
 import type { Block, View } from './block.js';

@@ -1,7 +1,7 @@
 // Pins cannot be edited and the quorum hides a lost vote, so the operator must learn of both while keys still flow.
 import type { ChainConfig } from '../../config/chain-config.js';
-import { pinWarnings } from '../../config/pinned-cas.js';
-import type { Problem } from '../../readiness/readiness.js';
+import { pinWarnings } from '../../health/pin-endings.js';
+import type { Problem } from '../../health/readiness.js';
 import type { Line } from './endpoint.js';
 
 /** @param now milliseconds since the Unix epoch */

@@ -1,6 +1,6 @@
 import type { BootInfo } from '../../../attestation/evidence/boot-info.js';
 import { PolicyError } from '../../../lib/errors/policy-error.js';
-import type { AppOperation, CurrentEpochs, KmsOperation, WantedEpochs } from '../../admission/app-authorizer.js';
+import type { AppOperation, CurrentEpochs, KmsOperation, WantedEpochs } from '../../authorization/app-authorizer.js';
 import {
   type AbiValue,
   type Call,

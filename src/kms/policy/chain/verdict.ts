@@ -1,5 +1,5 @@
 import { type BootInfo, withLegacyDeviceId } from '../../../attestation/evidence/boot-info.js';
-import type { Authorization } from '../../admission/app-authorizer.js';
+import type { Authorization } from '../../authorization/app-authorizer.js';
 import type { Block, View } from './block.js';
 import { blockNumbers, type Generation, generationAt, verifyContract } from './kms-contract.js';
 import { type ContractDecision, epochCall, oldCall, type DecisionRequest } from './requests.js';

@@ -3,7 +3,7 @@ import type { BootInfo } from '../../../attestation/evidence/boot-info.js';
 import { perObject } from '../../../lib/async/per-object.js';
 import { AppraisalError } from '../../../lib/errors/appraisal-error.js';
 import { PolicyError } from '../../../lib/errors/policy-error.js';
-import type { PolicyChange } from '../../admission/app-authorizer.js';
+import type { PolicyChange } from '../../authorization/app-authorizer.js';
 import { gpuDenialReasons } from './gpu-denial-reasons.js';
 import { platformDenialReasons } from './platform-denial-reasons.js';
 import type { DenialReason } from '../denial-reason.js';

@@ -1,6 +1,6 @@
 import { perObject } from '../../../lib/async/per-object.js';
 import { PolicyError } from '../../../lib/errors/policy-error.js';
-import type { Authorization, CurrentEpochs, WantedEpochs } from '../../admission/app-authorizer.js';
+import type { Authorization, CurrentEpochs, WantedEpochs } from '../../authorization/app-authorizer.js';
 import { rootEpochHash } from '../../keys/keyring.js';
 import type { AppRules, GeneralRules, PolicyParts } from './policy-format.js';
 import { oldestStay } from './stays.js';

@@ -11,14 +11,14 @@ import type {
   KmsOperation,
   PolicyAdvice,
   WantedEpochs,
-} from '../../admission/app-authorizer.js';
+} from '../../authorization/app-authorizer.js';
 import { appEpochsOf, epochsOf, leakMarksOf, registeredRoots } from './file-epochs.js';
 import { allowsImage, appDenialReasons, kmsDenialReasons } from './file-denial-reasons.js';
 import { uncontestedNames } from './identity-names.js';
 import { defaultPlatformReasons, enclaveImageReasons } from './platform-denial-reasons.js';
 import { policyDigest } from './policy-digest.js';
 import { type AppRules, malformedFields, type PolicyParts } from './policy-format.js';
-import type { Revision } from '../revision.js';
+import type { Revision } from '../../authorization/revision.js';
 import type { SignOfRoot } from '../sign-of-root.js';
 import { oldestStay } from './stays.js';
 

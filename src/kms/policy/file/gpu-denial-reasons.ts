@@ -3,7 +3,7 @@ import type { GpusAtBoot } from '../../../attestation/evidence/measured-events.j
 import { DRIVER_VERSION, isAtLeast, VBIOS_VERSION } from '../../../attestation/gpu/versions.js';
 import { PLATFORM_NAMES, type TeeVariant } from '../../../attestation/tee-variant.js';
 import { type AppraisalCode, AppraisalError } from '../../../lib/errors/appraisal-error.js';
-import type { PolicyChange } from '../../admission/app-authorizer.js';
+import type { PolicyChange } from '../../authorization/app-authorizer.js';
 import type { DenialReason } from '../denial-reason.js';
 import type { AppRules } from './policy-format.js';
 

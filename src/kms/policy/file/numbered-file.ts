@@ -2,7 +2,14 @@ import type { Format, WatchedJsonFile } from '../../../lib/config/watched-json-f
 import { isJsonObject } from '../../../lib/encoding/json-fields.js';
 import { PolicyWentBack } from '../../../lib/errors/policy-error.js';
 import type { Log } from '../../../lib/log/log.js';
-import { goesBack, lackOf, NO_REVISION, recoveryAdvice, type Revision, revisionOf } from '../revision.js';
+import {
+  goesBack,
+  lackOf,
+  NO_REVISION,
+  recoveryAdvice,
+  type Revision,
+  revisionOf,
+} from '../../authorization/revision.js';
 import { mayDescendFrom } from './lineage.js';
 import type { PolicyParts } from './policy-format.js';
 

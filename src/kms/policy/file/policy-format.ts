@@ -20,7 +20,7 @@ import {
   statusProblems,
 } from './policy-review.js';
 import type { Format } from '../../../lib/config/watched-json-file.js';
-import { MAX_REVISION, readRevision, revisionNumber } from '../revision.js';
+import { MAX_REVISION, readRevision, revisionNumber } from '../../authorization/revision.js';
 import { isLineage } from './lineage.js';
 import { noteUnreadableStay } from './stays.js';
 

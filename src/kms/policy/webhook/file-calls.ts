@@ -5,7 +5,7 @@ import { perObject } from '../../../lib/async/per-object.js';
 import { hexText } from '../../../lib/config/values.js';
 import { AppraisalError } from '../../../lib/errors/appraisal-error.js';
 import { namingFields, PolicyError } from '../../../lib/errors/policy-error.js';
-import type { Authorization, PolicyAdvice, WantedEpochs } from '../../admission/app-authorizer.js';
+import type { Authorization, PolicyAdvice, WantedEpochs } from '../../authorization/app-authorizer.js';
 import type { SignOfRoot } from '../sign-of-root.js';
 import { defaultPlatformReasons } from '../file/platform-denial-reasons.js';
 import { concernsIn } from './service-concerns.js';

@@ -2,8 +2,8 @@
 // are codes, because anybody may call that service.
 import { z } from 'zod';
 import type { EndingKind, EndingState } from '../../../lib/x509/ending.js';
-import type { Problem } from '../../readiness/readiness.js';
-import { recoveryAdvice, rememberedIn } from '../revision.js';
+import type { Problem } from '../../health/readiness.js';
+import { recoveryAdvice, rememberedIn } from '../../authorization/revision.js';
 
 /** What ends at the service, with the beginning of its codes. */
 export const ENDING_SUBJECTS = {

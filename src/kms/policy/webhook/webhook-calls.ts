@@ -3,7 +3,7 @@ import { type BootInfo, bootInfoJson } from '../../../attestation/evidence/boot-
 import { identityNames, tokenAudiences } from '../../../daemon/config/identity-config.js';
 import { hexText } from '../../../lib/config/values.js';
 import { isJsonObject } from '../../../lib/encoding/json-fields.js';
-import type { AppOperation, Authorization, KmsOperation, WantedEpochs } from '../../admission/app-authorizer.js';
+import type { AppOperation, Authorization, KmsOperation, WantedEpochs } from '../../authorization/app-authorizer.js';
 
 /** The response to either generation of calls. */
 export interface Decision extends Authorization {

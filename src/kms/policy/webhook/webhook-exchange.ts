@@ -4,7 +4,14 @@ import { isJsonObject } from '../../../lib/encoding/json-fields.js';
 import { namingFields, PolicyError } from '../../../lib/errors/policy-error.js';
 import { HttpClient } from '../../../http/client/client.js';
 import { type MatchedResponse, matchedResponses } from '../matched-responses.js';
-import { NO_REVISION, rememberedIn, revisionNumber, revisionSchema, SEEN_HEADER, writeRevision } from '../revision.js';
+import {
+  NO_REVISION,
+  rememberedIn,
+  revisionNumber,
+  revisionSchema,
+  SEEN_HEADER,
+  writeRevision,
+} from '../../authorization/revision.js';
 import type { OfferedRevision, SeenRevision } from '../seen-revision.js';
 import { type AttemptOptions, Failover } from './failover.js';
 import { shownText } from './shown-text.js';

@@ -10,7 +10,7 @@ import type {
   KeyNames,
   KmsOperation,
   WantedEpochs,
-} from '../../admission/app-authorizer.js';
+} from '../../authorization/app-authorizer.js';
 import { boundedAppEpochs } from '../app-epochs.js';
 import { contractAdvice, type RefusedEpochs } from '../contract-advice.js';
 import type { SeenRevision } from '../seen-revision.js';

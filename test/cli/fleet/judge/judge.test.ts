@@ -7,7 +7,7 @@ import { readFleetFile } from '../../../../src/cli/shared/fleet-file/fleet-file.
 import { judge } from '../../../../src/cli/fleet/judge/judge.js';
 import type { Picture } from '../../../../src/cli/fleet/state/picture.js';
 import type { Replica } from '../../../../src/cli/fleet/state/replicas.js';
-import { historyOf } from '../../../../src/kms/reports/key-history.js';
+import { historyOf } from '../../../../src/kms/rotation/key-history.js';
 import { PRODUCTION_FLEET, writeFleet } from '../../../support/fleet/production-file.js';
 import {
   held,

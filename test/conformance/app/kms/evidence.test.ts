@@ -13,7 +13,7 @@ import { verifySnpReport } from '../../../../src/attestation/sev-snp/verify.js';
 import { decodeAttestation } from '../../../../src/attestation/wire/decode.js';
 import { createDevPolicy } from '../../../../src/kms/policy/kms-policy.js';
 import { type Admission, admit } from '../../../../src/kms/admission/admit.js';
-import { withLocalSnpMinimum } from '../../../../src/kms/admission/snp-minimum.js';
+import { withLocalSnpMinimum } from '../../../../src/kms/authorization/snp-minimum.js';
 import { capture, captureJson, capturePath } from '../../../support/conformance.js';
 import { configOf, createWorkspace } from '../../../support/development-kms.js';
 import { temporaryFolder } from '../../../support/images/small-image.js';

@@ -2,7 +2,7 @@
 import { setTimeout as delay } from 'node:timers/promises';
 import { afterAll, beforeAll, describe, expect, it, onTestFinished } from 'vitest';
 import type { BootInfo } from '../../../../src/attestation/evidence/boot-info.js';
-import type { AppAuthorizer } from '../../../../src/kms/admission/app-authorizer.js';
+import type { AppAuthorizer } from '../../../../src/kms/authorization/app-authorizer.js';
 import type { Hex } from '../../../../src/kms/policy/chain/abi.js';
 import type { PolicyError } from '../../../../src/lib/errors/policy-error.js';
 import {

@@ -1,6 +1,6 @@
 import { afterEach, beforeEach, describe, expect, it } from 'vitest';
 import type { BootInfo } from '../../../../src/attestation/evidence/boot-info.js';
-import type { AppAuthorizer } from '../../../../src/kms/admission/app-authorizer.js';
+import type { AppAuthorizer } from '../../../../src/kms/authorization/app-authorizer.js';
 import { createWebhookPolicy } from '../../../../src/kms/policy/webhook/webhook-policy.js';
 import { PolicyService } from '../../../support/policy-service.js';
 

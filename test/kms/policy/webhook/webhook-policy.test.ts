@@ -3,7 +3,7 @@ import type { AddressInfo } from 'node:net';
 import { afterAll, beforeAll, beforeEach, describe, expect, it } from 'vitest';
 import type { BootInfo } from '../../../../src/attestation/evidence/boot-info.js';
 import { messageChain } from '../../../../src/lib/errors/base.js';
-import type { AppAuthorizer } from '../../../../src/kms/admission/app-authorizer.js';
+import type { AppAuthorizer } from '../../../../src/kms/authorization/app-authorizer.js';
 import { createWebhookPolicy } from '../../../../src/kms/policy/webhook/webhook-policy.js';
 
 const info: BootInfo = {

@@ -1,0 +1,255 @@
+import {
+  type AppAuthorizer,
+  type CurrentRoot,
+  type EpochSource,
+  oldestRootOf,
+} from '../authorization/app-authorizer.js';
+import type { Keyring } from '../keys/keyring.js';
+import { appList, type Findings, type KeyHistory, LOG_LIMITS, NAMED_APPS, survivesNewKeys } from './key-history.js';
+
+export interface ApplicationSources {
+  readonly policy: Pick<AppAuthorizer, 'epochSource' | 'appRootEpoch' | 'info'>;
+  /** The oldest root under which this KMS lets a guest boot. An earlier stay awaits its confirmation. */
+  readonly oldestServed: number;
+  readonly history: () => Promise<KeyHistory>;
+}
+
+/** The facts about applications, as one KMS knows them or as a whole fleet does. admin.proto explains them. */
+export interface Applications {
+  readonly history: KeyHistory;
+  readonly policyKind: EpochSource['kind'];
+  readonly gateway: string | undefined;
+  readonly candidates: readonly string[];
+  readonly stays: ReadonlyMap<string, number>;
+  readonly silent: readonly string[];
+  readonly dropped: readonly string[];
+  readonly oldestStay: number | undefined;
+  readonly oldestServed: number;
+}
+
+export type Roots = Pick<Keyring, 'currentEpoch' | 'firstSafeEpoch'>;
+
+/** A policy service is asked about so many stays at once, and for so many milliseconds in all. */
+const STAYS = { atOnce: 32, ms: 10_000 };
+const NOTHING: Findings = { problems: [], notes: [] };
+const WITHOUT_STAY =
+  'stop their guests and the gateway, and deploy all with the new pin after the activation, or withdraw the root';
+const REMEDIES: Readonly<Record<EpochSource['kind'], string>> = {
+  listed:
+    'Let them stay on their root first: run `dstack policy stay --policy <file>` on the master of the policy, and send that to every copy',
+  asked: `First run \`dstack policy stay --policy <file>\` on the file of our policy service, or have yours send appRootEpoch and oldestRootEpoch. Upstream's services cannot express such a stay: with those, ${WITHOUT_STAY}`,
+  monotonic: `A contract cannot let an application stay on its root: ${WITHOUT_STAY}`,
+};
+
+/** The report of one KMS. Never rejects. @param next the root epoch that awaits its activation */
+export async function applicationReport(
+  roots: Roots,
+  registry: CurrentRoot,
+  next: number | undefined,
+  sources: ApplicationSources,
+): Promise<Findings> {
+  if (next === undefined && roots.currentEpoch === 0) return NOTHING;
+  const apps = await gatherApplications(registry, next, sources);
+  const found = judgeApplications(apps, roots, next);
+  return found === NOTHING ? found : { ...found, notes: [...found.notes, LOG_LIMITS[apps.history.extent]] };
+}
+
+/**
+ * Whom the next activation would strand, whom the last one did, and who stays on an earlier root.
+ * @param remedy for those that would be stranded, from a caller that knows where the policy is
+ */
+export function judgeApplications(
+  apps: Applications,
+  roots: Roots,
+  next: number | undefined,
+  remedy = REMEDIES[apps.policyKind],
+): Findings {
+  const { gateway, silent, oldestStay: oldest = roots.currentEpoch } = apps;
+  const isUrgent = roots.firstSafeEpoch() > roots.currentEpoch;
+  const parts = [
+    next === undefined ? NOTHING : stranded(apps, next, isUrgent, remedy),
+    oldest < roots.currentEpoch && !isUrgent ? staying(apps, roots, oldest, oldest >= apps.oldestServed) : NOTHING,
+    isUrgent ? NOTHING : leftBehind(apps, roots),
+  ];
+  if (parts.every((part) => part === NOTHING)) return NOTHING;
+  return {
+    problems: parts.flatMap(({ problems }) => problems),
+    doubts: parts.flatMap(({ doubts = [] }) => doubts),
+    notes: [
+      ...parts.flatMap(({ notes }) => notes),
+      ...(gateway === undefined ? ['The policy did not say whether there is a gateway.'] : []),
+      ...sentence(silent, gateway, (names) => `The policy did not say whether these applications stay: ${names}.`),
+    ],
+  };
+}
+
+/** Never rejects. @param more ids of applications that have called other replicas */
+export async function gatherApplications(
+  registry: CurrentRoot | undefined,
+  next: number | undefined,
+  sources: ApplicationSources,
+  more: readonly string[] = [],
+): Promise<Applications> {
+  const { epochSource: source } = sources.policy;
+  const [history, info] = await Promise.all([sources.history(), sources.policy.info().catch(() => null)]);
+  const gateway = info && (/^(?:0x)?([0-9a-f]{40})$/.exec(info.gatewayAppId?.toLowerCase() ?? '')?.[1] ?? '');
+  const seen = [...new Set([...(gateway ? [gateway] : []), ...history.apps.keys(), ...more])];
+  // An entry without a version cannot boot, but its stay still decides which root is shown.
+  const known = source.kind === 'listed' ? [...(source.appEpochs()?.keys() ?? [])] : seen;
+  const hasStays = registry?.oldestRootEpoch !== undefined;
+  const { stays, silent } = await staysOf(hasStays ? known : [], sources);
+  const apps = {
+    history,
+    policyKind: source.kind,
+    gateway: gateway ?? undefined,
+    candidates: source.kind === 'listed' ? source.deployable() : seen,
+    stays,
+    silent,
+    dropped: [],
+    oldestStay: hasStays ? oldestRootOf(registry) : undefined,
+    oldestServed: sources.oldestServed,
+  };
+  return next === undefined ? apps : { ...apps, dropped: await droppedOf(unsafeOf(apps, next), source) };
+}
+
+async function staysOf(ids: readonly string[], { policy }: ApplicationSources) {
+  const source = policy.epochSource;
+  const stays = new Map<string, number>();
+  const open = new Set(ids);
+  const ask = async (id: string): Promise<void> => {
+    const stay =
+      source.kind === 'asked' ? (await source.lookUp(id))?.appRootEpoch : await policy.appRootEpoch(id, 'report');
+    if (stay !== undefined) stays.set(id, stay);
+    open.delete(id);
+  };
+  const deadline = performance.now() + STAYS.ms;
+  for (let at = 0; at < ids.length && performance.now() < deadline; at += STAYS.atOnce)
+    await Promise.allSettled(ids.slice(at, at + STAYS.atOnce).map(ask));
+  return { stays, silent: [...open] };
+}
+
+/** Without a leak, an application is safe if it stays, or is known to send its pin. */
+function unsafeOf({ history, gateway, candidates, stays }: Applications, next: number): readonly string[] {
+  // A gateway stops trusting a root on which nobody stays.
+  const isSafe = (id: string): boolean =>
+    (stays.get(id) ?? next) < next || (gateway === '' && history.apps.get(id)?.isPinned === true);
+  return candidates.filter((id) => !isSafe(id));
+}
+
+function stranded(apps: Applications, next: number, isUrgent: boolean, remedy: string): Findings {
+  const { history, gateway, candidates, policyKind } = apps;
+  const unsafe = isUrgent ? candidates : unsafeOf(apps, next);
+  const dropped = apps.dropped.filter((id) => unsafe.includes(id));
+  const ids = unsafe.filter((id) => !dropped.includes(id));
+  const notes = sentence(dropped, gateway, (names) => `The policy service no longer knows ${names}.`);
+  if (isUrgent) {
+    const needs = (names: string): string =>
+      `Once root epoch ${next} is active, these applications need a new pin and a fresh disk: ${names}. Copy their data out while they run, and before the gateway restarts or moves.`;
+    const others = `Root epoch ${next} follows a leak, so do not delay it. An application that stays or sends an old pin keeps its leaked keys until it moves. Replace the admin token and the holders' keys before the next backup, if they may have leaked too.`;
+    return { problems: [], notes: [...sentence(ids, gateway, needs), others, ...notes] };
+  }
+  const isBlind = history.extent === 'none' && policyKind !== 'listed';
+  const who = isBlind
+    ? ['this KMS has no audit log on a disk or is still reading it, and cannot name them']
+    : sentence(ids, gateway, (names) => names);
+  const problems = who.map(
+    (names) =>
+      `activating root epoch ${next} would strand applications that do not stay, and are not known to be safe by their pin: ${names}. Their guests would get other keys, or no longer boot. ${remedy}`,
+  );
+  const hasGuests = (id: string): boolean =>
+    id === gateway || [...(history.apps.get(id)?.bootFlows.values() ?? [])].some((flow) => flow !== 'unknown');
+  // Scripts rely on a clean report where all clients send their pin, which a replica that never saw them cannot tell.
+  const found = ids.some(hasGuests) ? { problems } : { problems: [], doubts: problems };
+  const returned = candidates.filter((id) => (history.apps.get(id)?.newestRoot ?? 0) >= next);
+  notes.push(
+    ...sentence(
+      returned,
+      gateway,
+      (names) =>
+        `These had moved to root epoch ${next} before a rollback: ${names}. If they pin an earlier root now, give them the usual address in kms_urls before the activation.`,
+    ),
+  );
+  return { ...found, notes: [...(policyKind === 'listed' ? [] : diskNotes(ids, apps)), ...notes] };
+}
+
+async function droppedOf(ids: readonly string[], source: EpochSource): Promise<readonly string[]> {
+  if (source.kind !== 'asked') return [];
+  const answers = await Promise.all(ids.slice(0, NAMED_APPS).map((id) => source.lookUp(id).catch(() => undefined)));
+  return ids.filter((_, at) => answers[at] === null);
+}
+
+/** The applications whose guests have not booted under the root that the policy gives them. */
+function leftBehind({ history, gateway, candidates, stays }: Applications, roots: Roots): Findings {
+  const ids = candidates.filter((id) => {
+    const app = history.apps.get(id);
+    return (
+      app !== undefined &&
+      app.bootFlows.size > 0 &&
+      app.newestRoot < Math.min(stays.get(id) ?? Infinity, roots.currentEpoch)
+    );
+  });
+  if (ids.length === 0) return NOTHING;
+  const remedy = ids.some((id) => (history.apps.get(id)?.newestRoot ?? 0) < roots.firstSafeEpoch())
+    ? 'Copy their data out while they run. Then deploy them with the new pin on a fresh disk, the gateway first'
+    : 'Let them stay on that root, or move them, before they restart';
+  const text = `These last got their keys under an earlier root, on which they do not stay: ${appList(ids, gateway)}. With its pin they do not boot again. ${remedy}.`;
+  return { problems: [], notes: [text] };
+}
+
+function staying(apps: Applications, roots: Roots, oldest: number, isConfirmed: boolean): Findings {
+  const { history, gateway, stays } = apps;
+  const [current, firstSafe] = [roots.currentEpoch, roots.firstSafeEpoch()];
+  const behind = [...stays].flatMap(([id, epoch]) => (epoch < current ? [id] : []));
+  const { problems, notes }: Findings = { problems: [], notes: [] };
+  for (let epoch = oldest; epoch < current; epoch++) {
+    const ids = behind.filter((id) => stays.get(id) === epoch);
+    if (ids.length === 0 && epoch > oldest) continue;
+    const names = appList(ids, gateway) || 'this KMS cannot name them';
+    if (epoch >= firstSafe) notes.push(`Applications stay on root epoch ${epoch}: ${names}.`);
+    else
+      problems.push(
+        `applications stay on root epoch ${epoch}, which has leaked: ${names}. Deploy them with the new pin on a fresh disk, and end their stay`,
+      );
+  }
+  const movable = behind.filter((id) => (stays.get(id) ?? 0) >= firstSafe);
+  const later = apps.candidates.filter(
+    (id) => stays.get(id) !== oldest && (history.apps.get(id)?.newestRoot ?? 0) > oldest,
+  );
+  notes.push(
+    ...diskNotes(movable, apps),
+    `The usual address shows root epoch ${oldest}${isConfirmed ? '' : ' once the stay is confirmed'}. A guest that pins root epoch ${current} needs kms_urls like https://root-${current}.<name of the KMS>:<port>.`,
+    ...sentence(
+      later,
+      gateway,
+      (names) =>
+        `These were given keys of a later root, and at the usual address they get neither keys nor certificates: ${names}.`,
+    ),
+  );
+  if (gateway && !isConfirmed)
+    notes.push(`A gateway that pins root epoch ${oldest} does not boot until every replica has confirmed the stay.`);
+  else if (gateway && history.gatewayRoots.get(gateway) !== current) {
+    const isSafe = (history.gatewayRoots.get(gateway) ?? oldest) >= firstSafe;
+    // A replica that the gateway never called knows only its stay.
+    const stay = stays.get(gateway);
+    const boots = (stay ?? current) <= (history.apps.get(gateway)?.newestRoot ?? stay ?? oldest);
+    const action = isSafe
+      ? `${boots ? 'Restart the gateway' : 'Let the gateway stay on the root that it pins, and only then restart it,'} before the first guest moves`
+      : 'Move the gateway once the data of its guests is out, and do not restart it before unless it stays on the root that it pins';
+    notes.push(`${action}: the audit log shows no certificate for it under root epoch ${current}.`);
+  }
+  return { problems, notes };
+}
+
+function diskNotes(ids: readonly string[], { history, gateway }: Applications): string[] {
+  const those = (answer: string): string[] => ids.filter((id) => survivesNewKeys(history, id) === answer);
+  const old = (names: string): string =>
+    `These probably boot an image before upstream dstack 0.6.4, and cannot move their disk: ${names}. Upgrade the image first, or use a fresh disk.`;
+  const unknown = (names: string): string =>
+    `The audit log does not say whether these can move their disk, which takes an image of upstream dstack 0.6.4 or later: ${names}.`;
+  return [...sentence(those('no'), gateway, old), ...sentence(those('unknown'), gateway, unknown)];
+}
+
+/** None without an application. */
+function sentence(ids: readonly string[], gateway: string | undefined, text: (names: string) => string): string[] {
+  return ids.length === 0 ? [] : [text(appList(ids, gateway))];
+}

@@ -1,0 +1,176 @@
+import type { AdmissionRules } from '../admission/admit.js';
+import type { CurrentRoot } from '../authorization/app-authorizer.js';
+import type { Keyring } from '../keys/keyring.js';
+import {
+  applicationReport,
+  type Applications,
+  type ApplicationSources,
+  gatherApplications,
+} from './application-report.js';
+import type { EpochGuard } from '../epochs/epoch-guard.js';
+import { type AppFollower, APPS_AT_ONCE } from './app-follower.js';
+import {
+  asNote,
+  awaitedEpoch,
+  type EpochFinding,
+  type EpochReport,
+  epochRows,
+  type Registries,
+  registryProblem,
+  returnToLeak,
+  unconfirmedProblem,
+  withFindings,
+} from '../epochs/epoch-report.js';
+import { appEpochFindings, type Findings, NAMED_APPS } from './key-history.js';
+import type { EpochLogs, NextActivation } from './next-activation.js';
+import type { EpochComparison } from '../replicas/epoch-comparison.js';
+import type { ServedEpochs } from '../epochs/served-epochs.js';
+import { describeRollback } from '../epochs/rollback-advice.js';
+import { messageChain } from '../../lib/errors/base.js';
+
+export interface ReportSources {
+  readonly served: ServedEpochs;
+  readonly guard: EpochGuard;
+  readonly apps: AppFollower;
+  readonly next: NextActivation;
+  readonly peers: Pick<EpochComparison, 'look' | 'problemsOf' | 'findings' | 'uncompared'>;
+  readonly rules: AdmissionRules;
+  readonly logs: EpochLogs;
+  readonly policy: { isStale?(): boolean };
+}
+
+const NO_EPOCHS =
+  'The policy names no root epoch. A policy service or contract from before upstream dstack 0.6.4 cannot, and then no key can be rotated.';
+const UNBLOCKED = 'so a version with the leaked keys might not be blocked: allow no version from before the leak';
+const STALE = 'The policy file is unusable, so its last edit may not be in force: repair it, and check again.';
+const UNSEEN = `If a later epoch has leaked, its leak record is not in force here. This check sees no lost disk and no unlisted replica, ${UNBLOCKED}.`;
+const FORGETFUL =
+  'This KMS has no disk to write to, so a restart makes it forget which epochs it has served: name one in core.audit.directory.';
+
+/**
+ * The answer of `dstack kms epochs`, from what each part has last found.
+ * @param problems those of asking the policy
+ */
+export async function reportOf(
+  keyring: Keyring,
+  registries: Registries,
+  problems: readonly string[],
+  sources: ReportSources,
+): Promise<EpochReport> {
+  const { served, next, peers, rules } = sources;
+  const { confirmed: registry, head } = registries;
+  const mismatch =
+    registry === null
+      ? null
+      : (registryProblem(keyring, registry, served) ??
+        unconfirmedProblem(keyring, head) ??
+        served.rootConflict(keyring, keyring.epochs.length - 1));
+  const isRotated = keyring.epochs.length > 1 || served.appEpochs.size > 0;
+  const epochs = epochRows(keyring, registries, served);
+  const awaited = awaitedEpoch(epochs, keyring.currentEpoch);
+  const apps =
+    registry?.rootEpoch === keyring.currentEpoch
+      ? await applicationReport(keyring, registry, awaited, applicationSources(sources))
+      : null;
+  const doubts = apps?.doubts ?? [];
+  const rollbacks = [
+    ...returnToLeak(keyring, registry?.rootEpoch ?? keyring.currentEpoch, served),
+    ...appRollbacks(sources.apps),
+  ];
+  const unasked = rules.authorizer.epochSource.kind === 'asked' ? served.appEpochs.size - APPS_AT_ONCE : 0;
+  const notAsked = `The app epochs of ${unasked} applications are held against the policy only when those call.`;
+  const unchecked = [...(unasked > 0 ? [notAsked] : []), ...sources.apps.pollProblems()];
+  const own = [...(mismatch === null ? [] : [mismatch]), ...problems, ...unrecorded(served), ...next.problems];
+  const notes = [
+    ...(sources.policy.isStale?.() ? [STALE] : []),
+    ...(await next.notes(keyring)),
+    ...(registry === undefined && rules.authorizer.epochSource.kind !== 'listed' ? [NO_EPOCHS] : []),
+    ...(isRotated && served.store.path === null ? [FORGETFUL] : []),
+  ];
+  const ofApps = {
+    applicationProblems: [...doubts, ...(apps?.problems ?? [])],
+    notes: [...doubts, ...(apps?.notes ?? [])],
+  };
+  return withFindings({ ...ofApps, epochs, doubts, problems: [], findings: [] }, [
+    ...rollbacks.map((text): EpochFinding => ({ code: 'ROLLBACK', text })),
+    ...own.map((text): EpochFinding => ({ code: 'EPOCHS', text })),
+    ...peers.findings,
+    ...unchecked.map((text): EpochFinding => ({ code: 'NOT_CHECKED', text })),
+    ...peers.uncompared,
+    ...notes.map(asNote),
+  ]);
+}
+
+/** The answer of Admin.ListApplications. */
+export function applicationsOf(
+  keyring: Keyring,
+  confirmed: CurrentRoot | undefined,
+  more: readonly string[],
+  sources: ReportSources,
+): Promise<Applications> {
+  const next = awaitedEpoch(epochRows(keyring, { confirmed, head: undefined }, sources.served), keyring.currentEpoch);
+  return gatherApplications(confirmed, next, applicationSources(sources), more);
+}
+
+function applicationSources({ rules, served, logs }: ReportSources): ApplicationSources {
+  return { policy: rules.authorizer, oldestServed: served.oldestRootEpoch, history: () => logs.history() };
+}
+
+/** The answer of `dstack kms epochs --app-id`: what a new app epoch would break, and what the last one missed. Never rejects. */
+export async function appEpochReport(
+  keyring: Keyring,
+  appId: string,
+  { served, guard, apps, peers, rules, logs, policy }: ReportSources,
+  alarms?: { look(): Promise<void>; list(): Promise<readonly unknown[]> },
+): Promise<Findings> {
+  const { epochSource: source } = rules.authorizer;
+  // A service and a peer before 0.5 tell of a leak only when they are asked. `published` then records what they told.
+  if (source.kind !== 'monotonic') await apps.refresh(appId).then(() => peers.look(appId));
+  const epoch = await guard.published(keyring, rules.authorizer, appId, 'admin').catch(messageChain);
+  const history = await logs.history();
+  const { problems, notes } = appEpochFindings(history, appId);
+  const rollbacks = apps.rollbacks().filter((one) => one.appId === appId);
+  const leaked = served.leaks.get(appId)?.appEpoch;
+  const raised = leaked === undefined ? [] : await alarms?.look().then(() => alarms.list());
+  const mark =
+    leaked === undefined ? 'of no leak by its own policy' : `that its keys have leaked up to app epoch ${leaked}`;
+  const isNamed = typeof epoch === 'number';
+  const state = isNamed ? [`This KMS has the application at app epoch ${epoch}, and knows ${mark}.`] : [];
+  return {
+    problems: [
+      ...(isNamed ? [] : [`the policy did not say which app epoch is current: ${epoch}`]),
+      ...(policy.isStale?.() ? [STALE] : []),
+      ...rollbacks.map(describeRollback),
+      ...unrecorded(served),
+      ...(await pastTheMark(appId, served, logs)),
+      ...(leaked !== undefined && history.extent !== 'whole' ? [`this KMS has no whole audit log, ${UNBLOCKED}`] : []),
+      ...(raised?.length ? [`a peer has lost audit records (see \`dstack kms acknowledge\`), ${UNBLOCKED}`] : []),
+      ...peers.problemsOf(appId),
+      ...problems,
+    ],
+    notes: [...state, ...(leaked === undefined ? [] : [UNSEEN]), ...notes, ...peers.uncompared.map(({ text }) => text)],
+  };
+}
+
+/** A version can get the new keys here before a peer tells that it had the leaked ones. */
+async function pastTheMark(appId: string, served: ServedEpochs, logs: EpochLogs): Promise<string[]> {
+  const { appEpoch, leak } = served.recordOf(appId);
+  if (leak === undefined) return [];
+  return (await logs.versionsBeforeMark(appId, Infinity))
+    .filter(({ name, lastEpoch }) => lastEpoch > leak.appEpoch && leak.versions.includes(name))
+    .map(
+      ({ name, lastEpoch }) =>
+        `version ${name}… is blocked by the leak, and has got keys of app epoch ${lastEpoch} here: take the steps after a leak again, with app epoch ${Math.max(appEpoch, lastEpoch) + 1}`,
+    );
+}
+
+function unrecorded({ problem }: ServedEpochs): string[] {
+  return problem === null ? [] : [`a new epoch cannot be recorded: ${problem}`];
+}
+
+/** The applications whose epoch went back, a sentence each. */
+export function appRollbacks(apps: AppFollower): readonly string[] {
+  const all = apps.rollbacks();
+  const more = all.length > NAMED_APPS ? [`the epochs of ${all.length - NAMED_APPS} more applications went back`] : [];
+  return [...all.slice(0, NAMED_APPS).map(describeRollback), ...more, ...apps.stayProblems()];
+}
