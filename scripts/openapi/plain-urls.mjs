@@ -119,7 +119,7 @@ export const PLAIN_URLS = {
     parameters: [
       parameter(
         'challenge',
-        'At most 64 bytes. Asks for fresh evidence over SHA-512(tag ‖ ":" ‖ challenge). The tag is `dstack-challenge` if the challenge begins with the bytes `dstack/1`, or if the application can reach Tappd. Otherwise it is `app-data`. A challenge of 40 or more bytes that begins with `dstack/1+site/1:` gets the statement of a site instead, and `site` in the response.',
+        'At most 64 bytes. Asks for fresh evidence over SHA-512("dstack-challenge:" ‖ challenge). A challenge of 40 or more bytes that begins with `dstack/1+site/1:` gets the statement of a site instead, and `site` in the response.',
       ),
       {
         name: 'gpus',

@@ -3,12 +3,13 @@ import type { Attestation } from '../attestation/evidence/attestation.js';
 import type { EvidenceOptions, EvidenceSource } from '../attestation/evidence/evidence-source.js';
 import type { TeeVariant } from '../attestation/tee-variant.js';
 import { encodeAttestation } from '../attestation/wire/decode.js';
+import { challengeReportData } from '../lib/crypto/report-data.js';
 import { Recent } from '../lib/async/recent.js';
 import { invalidArgument, RateLimitedError } from '../lib/errors/service-error.js';
 import type { AppInfo } from '../lib/x509/app-info-extension.js';
 import { forVisitors } from './requester.js';
 import { ownAppInfo } from './own-app-info.js';
-import { type ChallengeTags, MAX_CHALLENGE_BYTES } from './statement.js';
+import { MAX_CHALLENGE_BYTES } from './statement.js';
 
 /** The `/attestation` document, with everything an outside verifier needs (spec/api.md section 1.3). */
 export interface AttestationPage {
@@ -42,7 +43,6 @@ export interface PageFacts {
 }
 
 export interface AttestationPageOptions extends PageFacts {
-  readonly tags: ChallengeTags;
   /** Returns whether this peer may have fresh evidence now; a permission given counts against its limit. */
   readonly allowFresh: (peer: string) => boolean;
   /** Milliseconds, monotonic. */
@@ -62,9 +62,9 @@ export type GetAttestationPage = (
  * freely chosen report data, a stranger could get an attestation for a TLS key of his own.
  */
 export function createAttestationPage(options: AttestationPageOptions): GetAttestationPage {
-  const { evidence, tags, now } = options;
+  const { evidence, now } = options;
   const make = (challenge: Uint8Array, call?: EvidenceOptions): Promise<Attestation> =>
-    evidence.attest(tags.reportData({ challenge }), call);
+    evidence.attest(challengeReportData(challenge), call);
   const recent = new Recent(() => make(new Uint8Array(), forVisitors('attestation page')), {
     maxAgeMs: MAX_AGE_MS,
     now,

@@ -10,7 +10,7 @@ export interface GpuPage extends AttestationPage {
   readonly boottimeGpuEvidence: readonly GpuEvidence[];
 }
 
-export interface GpuPageOptions extends Omit<AttestationPageOptions, 'tags' | 'generation'> {
+export interface GpuPageOptions extends Omit<AttestationPageOptions, 'generation'> {
   /** null where strangers may not have them attested. */
   readonly gpus: GpuSource | null;
 }

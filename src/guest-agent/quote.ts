@@ -4,9 +4,9 @@ import type { EvidenceOptions, EvidenceSource } from '../attestation/evidence/ev
 import { rtmrsOf } from '../attestation/tdx/quote.js';
 import { encodeAttestation } from '../attestation/wire/decode.js';
 import { stripForQuoteAnswer } from '../attestation/wire/strip.js';
-import { paddedReportData } from '../lib/crypto/report-data.js';
+import { challengeReportData, paddedReportData } from '../lib/crypto/report-data.js';
 import { passedOn } from './requester.js';
-import type { ChallengeTags, Statement } from './statement.js';
+import type { Statement } from './statement.js';
 import { unsupportedPlatform } from './unsupported-platform.js';
 
 const NONE = new Uint8Array();
@@ -41,7 +41,6 @@ export interface Quoter {
 
 export interface QuoterOptions {
   readonly evidence: EvidenceSource;
-  readonly tags: ChallengeTags;
   /** Passed through verbatim. */
   readonly vmConfig: string;
   /**
@@ -51,9 +50,9 @@ export interface QuoterOptions {
   readonly simulatorForm: boolean;
 }
 
-export function createQuoter({ evidence, tags, vmConfig, simulatorForm }: QuoterOptions): Quoter {
+export function createQuoter({ evidence, vmConfig, simulatorForm }: QuoterOptions): Quoter {
   const reportDataOf = (given: Statement): Uint8Array =>
-    'challenge' in given ? tags.reportData(given) : paddedReportData(given);
+    'challenge' in given ? challengeReportData(given.challenge) : paddedReportData(given);
   const attested = (
     given: Statement,
     options?: EvidenceOptions,

@@ -3,7 +3,7 @@ import { rawReportData, REPORT_DATA_TAG, taggedReportData } from '../lib/crypto/
 import { isReportDataHash } from '../lib/crypto/report-data-hash.js';
 import { invalidArgument } from '../lib/errors/service-error.js';
 import { hasTdx, type Quoter } from './quote.js';
-import { type ChallengeTags, MAX_CHALLENGE_BYTES } from './statement.js';
+import { MAX_CHALLENGE_BYTES } from './statement.js';
 import { unsupportedPlatform } from './unsupported-platform.js';
 
 /** Content and hashing for a Tappd quote (notes/guest-agent.md section 7). */
@@ -35,11 +35,7 @@ export interface TaggedQuoter {
 /** The digest of a site's keys, and the root of its challenges. */
 const SITE_STATEMENT_BYTES = 64;
 
-export function createTaggedQuoter(
-  quoter: Quoter,
-  tags: ChallengeTags,
-  evidence: Pick<EvidenceSource, 'variant'>,
-): TaggedQuoter {
+export function createTaggedQuoter(quoter: Quoter, evidence: Pick<EvidenceSource, 'variant'>): TaggedQuoter {
   return {
     async quote(request, options) {
       if (!hasTdx(evidence)) throw unsupportedPlatform(evidence.variant, 'A TDX quote', 'Attest on dstack.sock');
@@ -49,22 +45,19 @@ export function createTaggedQuoter(
       const prefix = isRaw ? '' : request.prefix || REPORT_DATA_TAG.appData;
       const { content } = request;
       const reportData = isRaw ? rawReportData(content) : taggedReportData(prefix, content, hashAlgorithm);
-      const isLikeChallenge = (tag: string): boolean =>
-        hashAlgorithm === 'sha512' && couldBeChallenge(tag, prefix, content);
-      if (isLikeChallenge(REPORT_DATA_TAG.challenge))
+      if (hashAlgorithm === 'sha512' && couldBeChallenge(prefix, content))
         throw invalidArgument(`the prefix ${REPORT_DATA_TAG.challenge} is for what strangers choose: use another one`);
       if (hashAlgorithm === 'sha512' && bytesAfter(REPORT_DATA_TAG.site, prefix, content) === SITE_STATEMENT_BYTES)
         throw invalidArgument(`the prefix ${REPORT_DATA_TAG.site} is for the TLS keys of a site: use another one`);
       const { quote, eventLog } = await quoter.getQuote(reportData, options);
-      if (isLikeChallenge(REPORT_DATA_TAG.appData)) tags.expose();
       return { quote, eventLog, hashAlgorithm, prefix };
     },
   };
 }
 
-/** True if some challenge under `tag` hashes the same bytes. */
-function couldBeChallenge(tag: string, prefix: string, content: Uint8Array): boolean {
-  return (bytesAfter(tag, prefix, content) ?? Infinity) <= MAX_CHALLENGE_BYTES;
+/** True if some challenge hashes the same bytes. */
+function couldBeChallenge(prefix: string, content: Uint8Array): boolean {
+  return (bytesAfter(REPORT_DATA_TAG.challenge, prefix, content) ?? Infinity) <= MAX_CHALLENGE_BYTES;
 }
 
 /** How many of the hashed bytes follow `tag` and a colon; null if they begin otherwise. A prefix may contain colons. */

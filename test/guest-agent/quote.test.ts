@@ -15,7 +15,6 @@ import { createTaggedQuoter } from '../../src/guest-agent/tagged-quote.js';
 import { createDevelopmentNitro, developmentPcrs } from '../../src/simulator/nitro/nitro-platform.js';
 import { createDevelopmentTdx } from '../../src/simulator/tdx/tdx-platform.js';
 import { bytes, errorCode, fixtureEvidence, fixtureFile, fixtureKeys, hex } from '../support/agent-fixture.js';
-import { ordinaryTags } from '../support/challenge-tags.js';
 
 const clock = (): number => 1_795_449_011;
 const seed = new Uint8Array(32).fill(9);
@@ -56,7 +55,6 @@ function counted(source: EvidenceSource): { evidence: EvidenceSource; count: () 
 
 describe('createQuoter', () => {
   const device = createQuoter({
-    tags: ordinaryTags(),
     evidence: developmentTdx(),
     vmConfig: '{"x":1}',
     simulatorForm: false,
@@ -84,7 +82,6 @@ describe('createQuoter', () => {
 
   it('answers in the form of the simulator where it is one', async () => {
     const quoter = createQuoter({
-      tags: ordinaryTags(),
       evidence: fixtureEvidence(),
       vmConfig: '',
       simulatorForm: true,
@@ -96,7 +93,7 @@ describe('createQuoter', () => {
   });
 
   it('answers with the attestation where there is no TDX, and refuses the documented URL', async () => {
-    const quoter = createQuoter({ tags: ordinaryTags(), evidence: nitro(), vmConfig: '', simulatorForm: false });
+    const quoter = createQuoter({ evidence: nitro(), vmConfig: '', simulatorForm: false });
     const answer = await quoter.getQuote(bytes('01'));
     expect([answer.quote.length, answer.eventLog]).toEqual([0, '[]']);
     expect(decodeAttestation(answer.attestation).platform.kind).toBe('nitro-enclave');
@@ -105,7 +102,7 @@ describe('createQuoter', () => {
 
   it('refuses more than 64 bytes before asking the hardware', async () => {
     const { evidence, count } = counted(developmentTdx());
-    const quoter = createQuoter({ tags: ordinaryTags(), evidence, vmConfig: '', simulatorForm: false });
+    const quoter = createQuoter({ evidence, vmConfig: '', simulatorForm: false });
     for (const ask of [quoter.getQuote, quoter.getTdxQuote, quoter.attest])
       await expect(ask(new Uint8Array(65))).rejects.toEqual(invalid);
     expect(count()).toBe(0);
@@ -114,8 +111,7 @@ describe('createQuoter', () => {
 
 describe('createTaggedQuoter', () => {
   const tagged = createTaggedQuoter(
-    createQuoter({ tags: ordinaryTags(), evidence: fixtureEvidence(), vmConfig: '', simulatorForm: true }),
-    ordinaryTags(),
+    createQuoter({ evidence: fixtureEvidence(), vmConfig: '', simulatorForm: true }),
     fixtureEvidence(),
   );
   const ask = (hashAlgorithm: string, prefix = '', content = '1234deadbeef'): ReturnType<typeof tagged.quote> =>
@@ -160,7 +156,7 @@ describe('createAppKeyAttester', () => {
   ] as const)('names the %s key', async (algorithm, text) => {
     expect(Buffer.from(appKeyReportData(algorithm, signer.publicKey(algorithm))).toString()).toBe(text);
     const { evidence, count } = counted(fixtureEvidence());
-    const quoter = createQuoter({ tags: ordinaryTags(), evidence, vmConfig: '', simulatorForm: true });
+    const quoter = createQuoter({ evidence, vmConfig: '', simulatorForm: true });
     const attester = createAppKeyAttester({ quoter, signer, now: () => 0, generation: () => 0 });
     expect(
       Buffer.from((await attester(algorithm)).reportData)
@@ -274,7 +270,6 @@ describe('createAttestationPage', () => {
     const state = { now: 0 };
     const { evidence, count } = counted(source);
     const get = createAttestationPage({
-      tags: ordinaryTags(),
       evidence,
       vmConfig: 'v',
       publicTcbinfo,

@@ -143,7 +143,7 @@ it('takes no wrong key and no empty evidence from an agent that ignores newer fi
   for (const back of [key, { root_epoch: key.root_epoch }])
     await expect(client.getKey('db', '', undefined, back)).rejects.toThrow('is unknown');
   expect(await client.answerChallenge('61')).toEqual({
-    attestation: createHash('sha512').update('app-data:a').digest('hex'),
+    attestation: createHash('sha512').update('dstack-challenge:a').digest('hex'),
   });
 });
 

@@ -13,7 +13,6 @@ import { archiveOf, hashOf, serveArchive, SMALL_IMAGE } from '../support/images/
 import { attestationOf, CHALLENGE, machineOn } from '../support/verifier/machines.js';
 import { startTestVerifier } from '../support/verifier/running-verifier.js';
 import { verdictOn } from '../support/verifier/verdicts.js';
-import { ordinaryTags } from '../support/challenge-tags.js';
 import { ONE_CHECK_FIELDS } from '../support/verifier/one-check.js';
 
 const DEVELOPMENT = imageWith({ is_dev: true });
@@ -72,7 +71,6 @@ async function requestOf(machine: EvidenceSource, fields: object, log: keyof typ
   const evidence = { ...machine, attest: async () => ({ wire, platform: edited, stack: { ...stack, config } }) };
   if (!asQuote || platform.kind !== 'tdx') return { attestation: await attestationOf(evidence) };
   const { quote, eventLog } = await createQuoter({
-    tags: ordinaryTags(),
     evidence,
     vmConfig: config,
     simulatorForm: true,

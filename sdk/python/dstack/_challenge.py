@@ -1,7 +1,6 @@
 """Evidence for a stranger's challenge."""
 
 import hashlib
-import os
 import re
 import threading
 from typing import Callable
@@ -12,14 +11,9 @@ from ._results import holds
 
 ASK_FOR_CHALLENGE = "ask for /attestation?challenge=1234, with random digits in place of 1234"
 MAX_BYTES = 64
-#: An agent before 0.5 has one queue for each process. Strangers get a small part of it, so its own calls still pass.
+#: Strangers may have only this many calls waiting, so that the application's own calls still pass.
 MAX_IN_FLIGHT = 4
 _places = threading.BoundedSemaphore(MAX_IN_FLIGHT)
-
-#: A verifier that knows the tag of challenges begins its challenge with this.
-MARK = b"dstack/1"
-#: Where Tappd's clients look for its socket.
-TAPPD_SOCKETS = [f"{folder}/tappd.sock" for folder in ("/var/run", "/run", "/var/run/dstack", "/run/dstack")]
 
 
 def answer_challenge(challenge: object, path: str) -> "Call[dict[str, str]]":
@@ -39,25 +33,14 @@ def take_place() -> Callable[[], None]:
 
 
 def attest_challenge(given: bytes, path: str) -> "Call[dict[str, str]]":
-    def attest(tag: bytes) -> "Call[dict[str, str]]":
-        # A socket with fewer rights needs the challenge, and older agents read only its hash.
-        sent, own = (hashlib.sha512(each + given).hexdigest() for each in (tag, b"dstack-challenge:"))
-        answer = yield from ask(path, {"challenge": given.hex(), "report_data": sent})
-        # The agent may choose the tag of challenges by itself.
-        evidence = answer.hex("attestation")
-        if not (holds(evidence, sent) or holds(evidence, own)):
-            answer.invalid("attestation", "evidence over the challenge")
-        return {"attestation": evidence}
-
-    if given.startswith(MARK) or any(os.path.exists(socket) for socket in TAPPD_SOCKETS):
-        try:
-            return (yield from attest(b"dstack-challenge:"))
-        except DstackError as error:
-            # An agent of 0.4 refuses every other hash than the next.
-            if error.code != "INVALID_ARGUMENT":
-                raise
-    # Verifiers before 0.5 know only this tag. Tappd.TdxQuote has it too, so a stranger could forge its statements.
-    return (yield from attest(b"app-data:"))
+    sent, other = (hashlib.sha512(tag + given).hexdigest() for tag in (b"dstack-challenge:", b"app-data:"))
+    # A socket with fewer rights needs the challenge, and upstream's agent reads only its hash.
+    answer = yield from ask(path, {"challenge": given.hex(), "report_data": sent})
+    # Verifiers accept either tag.
+    evidence = answer.hex("attestation")
+    if not (holds(evidence, sent) or holds(evidence, other)):
+        answer.invalid("attestation", "evidence over the challenge")
+    return {"attestation": evidence}
 
 
 def read_challenge(challenge: object) -> bytes:

@@ -91,8 +91,8 @@ class DstackClient(BlockingClient):
     def answer_challenge(self, challenge: Union[str, bytes, None]) -> Dict[str, str]:
         """The answer to ``GET /attestation?challenge=…``, to be sent as JSON. No input gets the caller a key.
 
-        It works on any platform. The evidence is over SHA-512 of "dstack-challenge:" or, for older verifiers,
-        "app-data:" and the challenge. So attest no statement of your own under these tags.
+        It works on any platform. The evidence is over SHA-512 of "dstack-challenge:" and the challenge. So attest no
+        statement of your own under that tag.
 
         :param challenge: 1 to 64 bytes; text is read as hex
         :raises DstackError: ``INVALID_CHALLENGE`` is the caller's mistake (status 400). After any other code the

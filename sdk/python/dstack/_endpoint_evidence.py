@@ -11,7 +11,7 @@ import time
 from concurrent.futures import Future
 from typing import Callable, Dict, Optional, Sequence, Tuple
 
-from ._challenge import MARK, attest_challenge, take_place
+from ._challenge import attest_challenge, take_place
 from ._connection import AgentConnection
 from ._endpoint_query import Question
 from ._error import DstackError
@@ -122,7 +122,7 @@ class EndpointEvidence:
 
     def _attest_secret(self) -> Body:
         """Every socket attests a challenge. Nobody learns this one, so no verifier can take the evidence for fresh."""
-        return _opening(self._agent.run(attest_challenge(MARK + os.urandom(24), self._path))["attestation"]), b""
+        return _opening(self._agent.run(attest_challenge(os.urandom(32), self._path))["attestation"]), b""
 
     def _attest_gpus(self, challenge: bytes) -> Body:
         message = {"gpu_challenge": challenge.hex(), "include_boottime_gpu_evidence": True}

@@ -3,19 +3,13 @@
 use crate::connection::Connection;
 use crate::{results, Error};
 use sha2::{Digest, Sha512};
-use std::path::Path;
 use std::sync::atomic::{AtomicUsize, Ordering};
 
 pub(crate) const ASK_FOR_CHALLENGE: &str = "ask for /attestation?challenge=1234, with random digits in place of 1234";
 const MAX_BYTES: usize = 64;
-/// An agent before 0.5 has one queue for each process. Strangers get a small part of it, so its own calls still pass.
+/// Strangers may have only this many calls waiting, so that the application's own calls still pass.
 const MAX_IN_FLIGHT: usize = 4;
 static IN_FLIGHT: AtomicUsize = AtomicUsize::new(0);
-
-/// A verifier that knows the tag of challenges begins its challenge with this.
-pub(crate) const MARK: &[u8] = b"dstack/1";
-/// Where Tappd's clients look for its socket.
-const TAPPD_FOLDERS: [&str; 4] = ["/var/run", "/run", "/var/run/dstack", "/run/dstack"];
 
 /// A verifier's challenge. Text converts to [`Hex`](Self::Hex), and bytes to [`Bytes`](Self::Bytes).
 #[derive(Debug, Clone, Copy, PartialEq, Eq)]
@@ -82,26 +76,15 @@ impl Challenge<'_> {
 /// The attestation, in hex.
 pub(crate) fn attest_challenge(bytes: &[u8], agent: &Connection, path: &'static str) -> Result<String, Error> {
     let hash = |tag: &str| Sha512::new().chain_update(tag).chain_update(bytes).finalize();
-    let attest = |tag: &str| -> Result<String, Error> {
-        // A socket with fewer rights needs the challenge, and older agents read only its hash.
-        let fields = [("challenge", hex::encode(bytes).into()), ("report_data", hex::encode(hash(tag)).into())];
-        // The agent may choose the tag of challenges by itself.
-        let accepted: [&[u8]; 2] = [&hash(tag), &hash("dstack-challenge:")];
-        let answer = agent.call(path, &fields)?;
-        let attestation = answer.bytes("attestation")?;
-        let is_fresh = accepted.iter().any(|report_data| results::holds(&attestation, report_data));
-        answer.require(is_fresh, "attestation", "evidence over the challenge")?;
-        Ok(hex::encode(attestation))
-    };
-    if bytes.starts_with(MARK) || TAPPD_FOLDERS.iter().any(|folder| Path::new(folder).join("tappd.sock").exists()) {
-        match attest("dstack-challenge:") {
-            // An agent of 0.4 refuses every other hash than the next.
-            Err(error) if error.code() == "INVALID_ARGUMENT" => {}
-            result => return result,
-        }
-    }
-    // Verifiers before 0.5 know only this tag. Tappd.TdxQuote has it too, so a stranger could forge its statements.
-    attest("app-data:")
+    let (sent, other) = (hash("dstack-challenge:"), hash("app-data:"));
+    // A socket with fewer rights needs the challenge, and upstream's agent reads only its hash.
+    let fields = [("challenge", hex::encode(bytes).into()), ("report_data", hex::encode(&sent[..]).into())];
+    let answer = agent.call(path, &fields)?;
+    let attestation = answer.bytes("attestation")?;
+    // Verifiers accept either tag.
+    let is_fresh = results::holds(&attestation, &sent) || results::holds(&attestation, &other);
+    answer.require(is_fresh, "attestation", "evidence over the challenge")?;
+    Ok(hex::encode(attestation))
 }
 
 /// One of the challenges in flight, until it is dropped.

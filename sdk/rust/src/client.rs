@@ -103,8 +103,7 @@ impl DstackClient {
 
     /// The answer to `GET /attestation?challenge=…`, as JSON text. It works on any platform, and no input gets the
     /// caller a key. The challenge has 1 to 64 bytes; text is read as hex. The evidence is over SHA-512 of
-    /// "dstack-challenge:" or, for older verifiers, "app-data:" and the challenge. So attest no statement of your own
-    /// under these tags.
+    /// "dstack-challenge:" and the challenge. So attest no statement of your own under that tag.
     ///
     /// The code `INVALID_CHALLENGE` is the caller's mistake (status 400). After any other error the caller should try
     /// again (status 503).

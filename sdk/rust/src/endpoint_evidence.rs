@@ -1,7 +1,7 @@
 //! The evidence for each kind of question at `GET /attestation`, as JSON.
 
 use crate::caller::{in_thread, locked, Body, Caller, Outcome};
-use crate::challenge::{attest_challenge, Place, MARK};
+use crate::challenge::{attest_challenge, Place};
 use crate::connection::Connection;
 use crate::endpoint_query::Question;
 use crate::site_batches::{join, AnswersBatch, Ticket};
@@ -151,11 +151,11 @@ impl EndpointEvidence {
 
     /// Every socket attests a challenge. Nobody learns this one, so no verifier can take the evidence for fresh.
     fn attest_secret(&self) -> Result<String, Error> {
-        let mut random = [0; 24];
+        let mut random = [0; 32];
         std::fs::File::open("/dev/urandom")
             .and_then(|mut source| source.read_exact(&mut random))
             .map_err(|cause| Error::new("INTERNAL_ERROR", format!("/dev/urandom cannot be read: {cause}")))?;
-        attest_challenge(&[MARK, &random].concat(), &self.agent, self.path)
+        attest_challenge(&random, &self.agent, self.path)
     }
 
     fn attest_gpus(&self, challenge: &[u8]) -> Result<Value, Error> {

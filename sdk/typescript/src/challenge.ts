@@ -1,5 +1,4 @@
 import { createHash } from 'node:crypto';
-import { existsSync } from 'node:fs';
 import { isUint8Array } from 'node:util/types';
 import type { AgentConnection } from './agent-connection.js';
 import { DstackError } from './dstack-error.js';
@@ -12,14 +11,9 @@ export type Challenge = string | Uint8Array | null | undefined;
 export const ASK_FOR_CHALLENGE = 'ask for /attestation?challenge=1234, with random digits in place of 1234';
 
 const MAX_BYTES = 64;
-/** An agent before 0.5 has one queue for each process. Strangers get a small part of it, so its own calls still pass. */
+/** Strangers may have only this many calls waiting, so that the application's own calls still pass. */
 const MAX_IN_FLIGHT = 4;
 let inFlight = 0;
-
-/** A verifier that knows the tag of challenges begins its challenge with this. */
-const MARK = Buffer.from('dstack/1');
-/** Where Tappd's clients look for its socket. */
-const TAPPD_SOCKETS = ['/var/run', '/run', '/var/run/dstack', '/run/dstack'].map((folder) => `${folder}/tappd.sock`);
 
 /** Shared by both generations of the API. */
 export async function answerChallenge(
@@ -53,22 +47,12 @@ export async function attestChallenge(
 ): Promise<AttestResponse> {
   const bytes = Buffer.from(challenge);
   const hash = (tag: string): string => createHash('sha512').update(tag).update(bytes).digest('hex');
-  const attest = async (tag: string): Promise<AttestResponse> => {
-    // A socket with fewer rights needs the challenge, and older agents read only its hash.
-    const answer = await agent.call(path, { challenge: bytes.toString('hex'), report_data: hash(tag) });
-    // The agent may choose the tag of challenges by itself.
-    if (![tag, 'dstack-challenge:'].some((each) => holds(answer.bytes('attestation'), hash(each))))
-      answer.invalid('attestation', 'evidence over the challenge');
-    return { attestation: answer.text('attestation') };
-  };
-  // Verifiers before 0.5 know only this tag. Tappd.TdxQuote has it too, so a stranger could forge its statements.
-  if (!MARK.equals(bytes.subarray(0, MARK.length)) && !TAPPD_SOCKETS.some((socket) => existsSync(socket)))
-    return attest('app-data:');
-  return attest('dstack-challenge:').catch((error: unknown) => {
-    // An agent of 0.4 refuses every other hash.
-    if (error instanceof DstackError && error.code === 'INVALID_ARGUMENT') return attest('app-data:');
-    throw error;
-  });
+  // A socket with fewer rights needs the challenge, and upstream's agent reads only its hash.
+  const answer = await agent.call(path, { challenge: bytes.toString('hex'), report_data: hash('dstack-challenge:') });
+  // Verifiers accept either tag.
+  if (!['dstack-challenge:', 'app-data:'].some((tag) => holds(answer.bytes('attestation'), hash(tag))))
+    answer.invalid('attestation', 'evidence over the challenge');
+  return { attestation: answer.text('attestation') };
 }
 
 /** Query parsers also make lists and objects of what a stranger sends. */

@@ -130,8 +130,8 @@ export class DstackClient {
 
   /**
    * The answer to `GET /attestation?challenge=…`, to be sent as JSON. It works on any platform, and no input gets
-   * the caller a key. The evidence is over SHA-512 of "dstack-challenge:" or, for older verifiers, "app-data:" and the
-   * challenge. So attest no statement of your own under these tags.
+   * the caller a key. The evidence is over SHA-512 of "dstack-challenge:" and the challenge. So attest no statement of
+   * your own under that tag.
    * @param challenge 1 to 64 bytes; text is read as hex
    * @throws DstackError `INVALID_CHALLENGE` is the caller's mistake (status 400). After any other code the caller should
    *   try again (status 503)

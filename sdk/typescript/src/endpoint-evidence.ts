@@ -82,7 +82,7 @@ export class EndpointEvidence {
   async #answerWithRecent(): Promise<Body> {
     if (this.#recent === undefined || performance.now() - this.#recent.begunAt >= RECENT_MS) {
       // Every socket attests a challenge. Nobody learns this one, so no verifier can take the evidence for fresh.
-      const challenge = Buffer.concat([Buffer.from('dstack/1'), randomBytes(24)]);
+      const challenge = randomBytes(32);
       const made = attestChallenge(challenge, this.#agent, this.#path);
       this.#recent = { begunAt: performance.now(), evidence: made.then(({ attestation }) => opening(attestation)) };
     }

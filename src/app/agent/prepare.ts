@@ -16,8 +16,6 @@ import type { AgentConfig } from '../../guest-agent/config/agent-config.js';
 import { messageChain } from '../../lib/errors/base.js';
 import { loggingEmptyNames } from '../../guest-agent/empty-name.js';
 import { createMeasuredLog } from '../../guest-agent/measured-log.js';
-import { ChallengeTags } from '../../guest-agent/statement.js';
-import { tappdExposure } from '../../guest-agent/tappd-exposure.js';
 import type { Provisioned } from '../../client/provision.js';
 import { endBoot } from '../../guest-agent/provisioning/end-boot.js';
 import { PROOF_KEY_FILE } from '../../guest-agent/provisioning/proof-key-file.js';
@@ -195,7 +193,6 @@ export async function prepare(
     keysOfEpochs: keysOfEpochsFor(keys, keyInputs),
     giveKey: loggingEmptyNames(ifDeclaredFor(keys, keyInputs), log),
     compose,
-    tags: new ChallengeTags(await tappdExposure(compose, config.internalV0), log),
     vmConfig: sys.vmConfig,
     log: measured,
     signer: certSignerFor(keys, keyInputs),

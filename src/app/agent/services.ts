@@ -31,7 +31,6 @@ import { createScopeGrants, type ScopeGrants } from '../../guest-agent/scope-gra
 import { createAppSigner } from '../../guest-agent/sign.js';
 import { createSitePage } from '../../guest-agent/site-page.js';
 import { SitePlaces } from '../../guest-agent/site-places.js';
-import type { ChallengeTags } from '../../guest-agent/statement.js';
 import { createTaggedQuoter } from '../../guest-agent/tagged-quote.js';
 import { createTlsKeys } from '../../guest-agent/tls-key.js';
 import { Recent } from '../../lib/async/recent.js';
@@ -81,7 +80,6 @@ export interface AgentServicesInputs extends Pick<
   readonly keys: AppKeys & EpochKeys;
   readonly keysOfEpochs: KeysOfEpochs;
   readonly compose: AppCompose;
-  readonly tags: ChallengeTags;
   readonly vmConfig: string;
   readonly signer: CertSigner;
   readonly machineName: MachineName;
@@ -114,13 +112,12 @@ const PUBLIC_MS = 1_000;
 const GPU_LIMIT: FreshLimitOptions = { perPeer: 2, perPeerMs: 30_000, total: 6, totalMs: 10_000, maxPeers: 4096 };
 
 export function createAgentServices(inputs: AgentServicesInputs): AgentServices {
-  const { platform, keys, compose, tags, vmConfig, log, machineName, machine, containers, build, now, giveKey } =
-    inputs;
+  const { platform, keys, compose, vmConfig, log, machineName, machine, containers, build, now, giveKey } = inputs;
   const { evidence, gpus } = platform;
   const { generation } = log;
   const deriver = createKeyDeriver(keys);
   const signer = createAppSigner(deriver);
-  const quoter = createQuoter({ evidence, tags, vmConfig, simulatorForm: platform.simulatorForm });
+  const quoter = createQuoter({ evidence, vmConfig, simulatorForm: platform.simulatorForm });
   const certifying = { evidence, signer: inputs.signer, k256Key: keys.k256Key, random: inputs.random };
   const tlsKeys = createTlsKeys({ ...certifying, proofs: { prove: proverOf(keys), clock: inputs.clock } });
   const demoCertificate = createDemoCertificate({
@@ -135,7 +132,7 @@ export function createAgentServices(inputs: AgentServicesInputs): AgentServices 
   const turns = new CallScheduler({ connections: acceptedConnections });
   const facts = { evidence, vmConfig, publicTcbinfo };
   const allowFresh = createFreshLimit(now);
-  const getPage = createAttestationPage({ ...facts, tags, allowFresh, now, generation });
+  const getPage = createAttestationPage({ ...facts, allowFresh, now, generation });
   const getPublicInfo = async (): Promise<InstanceInfo> => publicInfoV1(await getVisitorsInfo(), publicTcbinfo);
   const getWorkerInfo = async (): Promise<InstanceInfo> => publicInfo(await getVisitorsInfo(), publicTcbinfo);
   const system = new Recent(machine.readSystem, { maxAgeMs: PUBLIC_MS, now });
@@ -185,7 +182,7 @@ export function createAgentServices(inputs: AgentServicesInputs): AgentServices 
       keys: deriver,
       giveKey,
       tlsKeys,
-      quoter: createTaggedQuoter(quoter, tags, evidence),
+      quoter: createTaggedQuoter(quoter, evidence),
       getInfo,
       build,
       turns,

@@ -2,7 +2,7 @@ import { reportDataDigest } from '../../lib/crypto/report-data-hash.js';
 import {
   CHALLENGE_MARK,
   challengeReportData,
-  oldChallengeReportData,
+  appDataReportData,
   REPORT_DATA_TAG,
 } from '../../lib/crypto/report-data.js';
 import { LEAST_SITE_CHALLENGE_BYTES, SITE_MARK } from '../../lib/crypto/site-statement.js';
@@ -28,8 +28,8 @@ export function newSiteChallenge(): Uint8Array {
 }
 
 /**
- * The report data that answer a challenge (spec/signed-data.md section 2). Either tag shows that evidence is fresh, and
- * older agents know only one. An answer with GPUs binds the challenge together with their evidence, which shows the same
+ * The report data that answer a challenge (spec/signed-data.md section 2). Either tag shows that evidence is fresh.
+ * An answer with GPUs binds the challenge together with their evidence, which shows the same
  * whether or not anybody judges the GPUs.
  * @param answer its JSON
  * @throws VerifyInputError INPUT_UNREADABLE
@@ -38,7 +38,7 @@ export function answersTo(challenge: Uint8Array, answer: unknown): readonly Uint
   const { bundles } = boundGpusOf(answer);
   return [
     challengeReportData(challenge),
-    oldChallengeReportData(challenge),
+    appDataReportData(challenge),
     ...(bundles.length > 0 && challenge.length === GPU_CHALLENGE_BYTES
       ? [gpuBindingReportData(challenge, undefined, bundles)]
       : []),

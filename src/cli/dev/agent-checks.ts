@@ -105,9 +105,7 @@ async function legacy(client: Client, { roots }: MachineKind): Promise<void> {
   expectTrue(String(success(key)['key']).includes('BEGIN PRIVATE KEY'), 'no key');
   const k256 = success(await client.post('/prpc/Tappd.DeriveK256Key', { path: 'a' }));
   expectEqual(String(k256['k256_key']).length, 64, 'length of k256_key');
-  // With the default hash, this agent would stop answering verifiers before 0.5.
-  const statement = { report_data: CHALLENGE, hash_algorithm: 'sha256' };
-  const quote = await client.post('/prpc/Tappd.TdxQuote', statement);
+  const quote = await client.post('/prpc/Tappd.TdxQuote', { report_data: CHALLENGE });
   const raw = await client.post('/prpc/Tappd.RawQuote', { report_data: '00'.repeat(64) });
   for (const response of [quote, raw])
     if (roots.includes('tdx')) expectTrue(String(success(response)['quote']).startsWith('0400'), 'no TDX quote');

@@ -10,7 +10,7 @@ import { isOfEarlierRelease } from '../fleet/machines/machines.js';
 import { withoutRemovedSettings } from '../shared/fleet-file/migration.js';
 import { CONFIG_FOLDER } from '../fleet/machines/machine-files.js';
 import { COPIED_FILES, simulatedIn, storedIn, withPaths } from '../shared/fleet-file/machine-settings.js';
-import { tableOf } from '../../lib/compose/tree.js';
+import { tableOf } from '../shared/compose/tree.js';
 import { composeInside } from '../shared/compose/docker-compose.js';
 import { APP_COMPOSE, firstAppId } from '../shared/project/project.js';
 import { type DstackProcess, startDstack } from './child.js';

@@ -1,7 +1,7 @@
 import type { Variables } from '../../lib/crypto/sealed-env/variables.js';
 import type { AppCompose } from '../../guest-agent/app-compose.js';
-import { variablesIn } from '../../lib/compose/template.js';
-import { assignmentsOf, listOf, shortened, shortOr, tableOf } from '../../lib/compose/tree.js';
+import { variablesIn } from '../shared/compose/template.js';
+import { assignmentsOf, listOf, shortened, shortOr, tableOf } from '../shared/compose/tree.js';
 import { composeInside } from '../shared/compose/docker-compose.js';
 import { listed } from '../shared/compose/warnings/application.js';
 import { RECREATES } from '../shared/compose/warnings/configs.js';

@@ -14,10 +14,7 @@ export const REPORT_DATA_TAG = {
   site: 'dstack-site-v1',
 } as const;
 
-/**
- * A verifier that knows the tag of challenges begins its challenge with these bytes. Nothing else of its request reaches
- * the agent through an application's own endpoint.
- */
+/** A verifier begins its challenge with these bytes. An agent of dstack-node 0.7 then answers under the tag of challenges too. */
 export const CHALLENGE_MARK: Uint8Array = new TextEncoder().encode('dstack/1');
 
 /**
@@ -37,8 +34,8 @@ export function challengeReportData(challenge: Uint8Array): Uint8Array {
   return taggedReportData(REPORT_DATA_TAG.challenge, challenge);
 }
 
-/** The only answer that verifiers before 0.5 accept. It is also what `Tappd.TdxQuote` makes of the same bytes. */
-export function oldChallengeReportData(challenge: Uint8Array): Uint8Array {
+/** `Tappd.TdxQuote` makes this of the same bytes, and some applications and agents answer a challenge with it. */
+export function appDataReportData(challenge: Uint8Array): Uint8Array {
   return taggedReportData(REPORT_DATA_TAG.appData, challenge);
 }
 

@@ -1,13 +1,11 @@
 import { createHash } from 'node:crypto';
-import fs, { writeFileSync } from 'node:fs';
-import { syncBuiltinESMExports } from 'node:module';
+import { writeFileSync } from 'node:fs';
 import { join } from 'node:path';
-import { describe, expect, it, onTestFinished, vi } from 'vitest';
+import { expect, it, onTestFinished } from 'vitest';
 import { DstackClient, DstackClientV1 } from '../../../sdk/typescript/src/index.js';
 import { newChallenge } from '../../../src/attestation/verdict/challenge.js';
 import { decodeAttestation } from '../../../src/attestation/wire/decode.js';
 import { hex } from '../../../src/lib/encoding/hex.js';
-import { SILENT } from '../../../src/lib/log/log.js';
 import { startMachine, verify } from '../../support/cli/machines.js';
 import { startFakeServer } from '../../support/http-fake.js';
 import { agentDirectory, call, startAgent } from '../../support/running-agent.js';
@@ -23,13 +21,11 @@ const mounting = (name: string): Record<string, string> => ({
   docker_compose_file: `services:\n  app:\n    volumes:\n      - /var/run/${name}:/var/run/${name}\n`,
 });
 
-async function start(socket: string, core: object = {}) {
+async function start(socket: string) {
   const limited = join(agentDirectory().path, 'limited.sock');
-  const warnings: string[] = [];
   const { directory, listeners } = await startAgent(
     { compose: mounting(socket) },
-    { default: { core }, sockets: [{ address: `unix:${limited}`, methods: ['challenge'] }] },
-    { log: { ...SILENT, warn: (_: object, text: string) => void warnings.push(text) } },
+    { sockets: [{ address: `unix:${limited}`, methods: ['challenge'] }] },
   );
   const address = listeners.external?.address;
   const port = address?.kind === 'tcp' ? address.port : 0;
@@ -39,11 +35,10 @@ async function start(socket: string, core: object = {}) {
   return {
     post,
     page,
-    forgeryWarnings: () => warnings.filter((text) => text.includes('can forge')),
     tdxQuote: (body: object) => post('/prpc/Tappd.TdxQuote', body, directory.tappdSock),
     /** The distinct report data that a stranger gets for a challenge, by every way in. */
     async answers(challenge: string): Promise<unknown[]> {
-      const ofReleasedSdk = { challenge, report_data: tagged('app-data', challenge) };
+      const withOtherHash = { challenge, report_data: tagged('app-data', challenge) };
       const all = [
         attested(await page(`?challenge=${challenge}`)),
         (await post('/GetQuote', { challenge }))['report_data'],
@@ -53,7 +48,7 @@ async function start(socket: string, core: object = {}) {
         for (const Client of [DstackClient, DstackClientV1])
           all.push(attested(await new Client(at).answerChallenge(challenge)));
         for (const path of ['/Attest', '/v0/Attest', '/v1/Attest'])
-          all.push(attested(await post(path, ofReleasedSdk, at)));
+          all.push(attested(await post(path, withOtherHash, at)));
       }
       return [...new Set(all)];
     },
@@ -68,7 +63,6 @@ it("only the application's own quote passes for its TdxQuote statement", async (
     return (await verify(machine, join(path, 'answer.json'), options)).status;
   };
   const statement = { reportData: tagged('app-data', KEY) };
-  // The stranger comes first, so the agent has seen no TdxQuote yet.
   for (const answer of [
     (await call(null, `${machine.url}/attestation?challenge=${KEY}`)).json,
     await new DstackClient(dstackSock).answerChallenge(KEY),
@@ -79,54 +73,13 @@ it("only the application's own quote passes for its TdxQuote statement", async (
   expect((await verify(machine, machine.url)).status).toBe(0);
 });
 
-it('an application that mounts tappd.sock answers nothing under app-data', async () => {
-  const { answers, page, tdxQuote, forgeryWarnings } = await start('tappd.sock');
-  expect(await answers(KEY)).toEqual([tagged('dstack-challenge', KEY)]);
+it('every challenge is answered under dstack-challenge, and dstack.sock has no Tappd', async () => {
+  const { answers, page, post } = await start('dstack.sock');
+  for (const challenge of [KEY, MARKED])
+    expect(await answers(challenge)).toEqual([tagged('dstack-challenge', challenge)]);
   expect(attested(await page(''))).toBe(tagged('dstack-challenge', ''));
-  expect(await tdxQuote({ report_data: KEY })).toHaveProperty('quote');
-  expect(forgeryWarnings()).toEqual([]);
-});
-
-describe('an application that mounts only dstack.sock', () => {
-  it('answers each verifier under the tag that it knows, and has no Tappd there', async () => {
-    const { answers, post } = await start('dstack.sock');
-    expect(await answers(KEY)).toEqual([tagged('app-data', KEY)]);
-    expect(await answers(MARKED)).toEqual([tagged('dstack-challenge', MARKED)]);
-    const own = tagged('dstack-challenge', KEY);
-    expect(attested(await post('/Attest', { challenge: KEY, report_data: own }))).toBe(own);
-    for (const path of ['/prpc/Tappd.TdxQuote', '/TdxQuote', '/dstack.guestagent.v1.Tappd/TdxQuote'])
-      expect(await post(path, {}).catch(() => 'a page of HTML')).not.toHaveProperty('quote');
-  });
-
-  it.each([
-    { report_data: '00'.repeat(64) },
-    { report_data: KEY, prefix: 'app-data', hash_algorithm: 'sha512' },
-    { report_data: '00'.repeat(63), prefix: 'app-data:' },
-    { report_data: KEY, prefix: 'app-data:key' },
-  ])('and reaches Tappd all the same is warned once, and protected after %j', async (statement) => {
-    const { answers, tdxQuote, forgeryWarnings } = await start('dstack.sock');
-    await tdxQuote(statement);
-    await tdxQuote(statement);
-    expect(await answers(KEY)).toEqual([tagged('dstack-challenge', KEY)]);
-    expect(forgeryWarnings()).toHaveLength(1);
-  });
-
-  it('keeps older verifiers after statements that no challenge can equal', async () => {
-    const { answers, tdxQuote } = await start('dstack.sock');
-    for (const statement of [
-      { report_data: '00'.repeat(65) },
-      { report_data: '00'.repeat(64), prefix: 'app-data:' },
-      { report_data: KEY, prefix: 'app-data-2' },
-      { report_data: KEY, hash_algorithm: 'sha256' },
-      { report_data: '00'.repeat(64), hash_algorithm: 'raw' },
-    ])
-      expect(await tdxQuote(statement)).toHaveProperty('quote');
-    expect(await answers(KEY)).toEqual([tagged('app-data', KEY)]);
-
-    const withoutTdx = await start('dstack.sock', { simulator: { machine: 'nitro-enclave' } });
-    expect(await withoutTdx.tdxQuote({ report_data: KEY })).toHaveProperty('code', 'UNSUPPORTED_PLATFORM');
-    expect(attested(await withoutTdx.page(`?challenge=${KEY}`))).toBe(tagged('app-data', KEY));
-  });
+  for (const path of ['/prpc/Tappd.TdxQuote', '/TdxQuote', '/dstack.guestagent.v1.Tappd/TdxQuote'])
+    expect(await post(path, {}).catch(() => 'a page of HTML')).not.toHaveProperty('quote');
 });
 
 it.each(['dstack-challenge', 'dstack-challenge:key'])('TdxQuote says nothing under the prefix %s', async (prefix) => {
@@ -139,31 +92,11 @@ it('a verifier marks its challenge, and the rest is random', () => {
   expect(hex(newChallenge())).not.toBe(MARKED);
 });
 
-describe('the SDK', () => {
-  /** It answers with the report data that it would attest. */
-  async function olderAgent(knowsChallenge: boolean): Promise<DstackClient> {
-    const agent = await startFakeServer();
-    onTestFinished(agent.close);
-    agent.respond = (_, response, body) => {
-      const { challenge, report_data: attestation } = JSON.parse(body);
-      if (!knowsChallenge || attestation === tagged('app-data', challenge))
-        response.end(JSON.stringify({ attestation }));
-      else response.writeHead(400).end('{"error":"report_data must be empty","code":"INVALID_ARGUMENT"}');
-    };
-    return new DstackClient(agent.url);
-  }
-
-  it('chooses the tag for an agent that reads only the hash', async () => {
-    const client = await olderAgent(false);
-    expect(await client.answerChallenge(KEY)).toEqual({ attestation: tagged('app-data', KEY) });
-    expect(await client.answerChallenge(MARKED)).toEqual({ attestation: tagged('dstack-challenge', MARKED) });
-    const exists = vi.spyOn(fs, 'existsSync').mockImplementation((path) => path === '/var/run/tappd.sock');
-    syncBuiltinESMExports();
-    onTestFinished(() => (exists.mockRestore(), syncBuiltinESMExports()));
-    expect(await client.answerChallenge(KEY)).toEqual({ attestation: tagged('dstack-challenge', KEY) });
-  });
-
-  it('answers a new verifier through an agent of 0.4', async () => {
-    expect(await (await olderAgent(true)).answerChallenge(MARKED)).toEqual({ attestation: tagged('app-data', MARKED) });
+it("the SDK hashes under dstack-challenge for upstream's agent, which reads only the hash", async () => {
+  const agent = await startFakeServer();
+  onTestFinished(agent.close);
+  agent.respond = (_, response, body) => response.end(JSON.stringify({ attestation: JSON.parse(body).report_data }));
+  expect(await new DstackClient(agent.url).answerChallenge(KEY)).toEqual({
+    attestation: tagged('dstack-challenge', KEY),
   });
 });

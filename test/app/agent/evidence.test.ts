@@ -144,7 +144,7 @@ describe('the external listener', () => {
       true,
     ]);
     expect(headers['x-app-version']).toMatch(/^v\d+\.\d+\.\d+ \(/);
-    expect(json['report_data']).toBe(hex(taggedReportData('app-data', bytes('c0ffee'))));
+    expect(json['report_data']).toBe(hex(taggedReportData('dstack-challenge', bytes('c0ffee'))));
     const attestation = decodeAttestation(bytes(String(json['attestation'])));
     expect(hex((await verifier.verify(attestation)).reportData)).toBe(json['report_data']);
     expect(json['compose_hash']).toBe(

@@ -124,7 +124,7 @@ describe('a socket without GetKey', () => {
 
 describe('a challenge', () => {
   const challenge = hex(bootstrapReportData(Uint8Array.of(1), Uint8Array.of(2)));
-  const tagged = createHash('sha512').update('app-data:').update(challenge, 'hex').digest('hex');
+  const tagged = createHash('sha512').update('dstack-challenge:').update(challenge, 'hex').digest('hex');
   const attested = ({ attestation }: { attestation?: unknown }): string =>
     hex(decodeAttestation(Buffer.from(String(attestation), 'hex')).stack.reportData);
 

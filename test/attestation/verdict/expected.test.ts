@@ -12,7 +12,6 @@ import { sha256 } from '../../../src/lib/crypto/sha256.js';
 import { NOW } from '../../support/development-kms.js';
 import { attestationOf, CHALLENGE, machineOn } from '../../support/verifier/machines.js';
 import { rowOf, TRUST, verdictOn } from '../../support/verifier/verdicts.js';
-import { ordinaryTags } from '../../support/challenge-tags.js';
 
 const OTHER = '0f'.repeat(32);
 
@@ -122,7 +121,6 @@ it('says which call to use for the response of GetQuote on GCP, and downloads no
   const { machine, osImageHash } = machineOn('gcp-tdx');
   const vmConfig = (await machine.attest(new Uint8Array(64))).stack.config;
   const answer = await createQuoter({
-    tags: ordinaryTags(),
     evidence: machine,
     vmConfig,
     simulatorForm: false,

@@ -5,7 +5,6 @@ import { createInfo } from '../../../src/guest-agent/info.js';
 import { createQuoter } from '../../../src/guest-agent/quote.js';
 import { fixtureEvidence, hex } from '../../support/agent-fixture.js';
 import { capture } from '../../support/conformance.js';
-import { ordinaryTags } from '../../support/challenge-tags.js';
 
 /** Wraps `source` and counts its attestations. */
 function counted(source: EvidenceSource): { evidence: EvidenceSource; count: () => number } {
@@ -20,7 +19,6 @@ function counted(source: EvidenceSource): { evidence: EvidenceSource; count: () 
 describe('createQuoter', () => {
   it('answers in the form of the simulator where it is one', async () => {
     const quoter = createQuoter({
-      tags: ordinaryTags(),
       evidence: fixtureEvidence(capture('guest-agent/attestation.bin')),
       vmConfig: '',
       simulatorForm: true,

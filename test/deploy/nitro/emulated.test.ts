@@ -157,7 +157,7 @@ describe('an enclave that has keys', () => {
     );
     const [head, body = ''] = answer.split('\r\n\r\n');
     expect(head).toMatch(/^HTTP\/1.1 200 /);
-    const reportData = createHash('sha512').update('app-data:').update(challenge).digest('hex');
+    const reportData = createHash('sha512').update('dstack-challenge:').update(challenge).digest('hex');
     expectOwnDocument((JSON.parse(body) as { document: string }).document, reportData);
   });
 

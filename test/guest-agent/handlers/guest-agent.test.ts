@@ -21,11 +21,10 @@ import { workerV1Service } from '../../../src/guest-agent/handlers/worker-v1.js'
 import type { CallContext } from '../../../src/http/method.js';
 import { CallScheduler } from '../../../src/lib/async/call-scheduler.js';
 import { fixtureEvidence, fixtureKeys } from '../../support/agent-fixture.js';
-import { ordinaryTags } from '../../support/challenge-tags.js';
 
 const evidence = fixtureEvidence();
 const keys = createKeyDeriver(fixtureKeys());
-const quoter = createQuoter({ tags: ordinaryTags(), evidence, vmConfig: '', simulatorForm: true });
+const quoter = createQuoter({ evidence, vmConfig: '', simulatorForm: true });
 const build = { version: '1.2.3', rev: 'unknown' };
 const unused = (): never => {
   throw new Error('not called by composing');
@@ -56,7 +55,7 @@ describe('the services of the agent', () => {
     [GuestAgent, guestAgentService(agent), ['plain/GetQuote', 'plain/GetAttestation', 'plain/metrics']],
     [DstackGuest, guestV1Service({ ...agent, domainKeys: createDomainKeyDeriver(fixtureKeys()) }), []],
     [WorkerV1, workerV1Service({ getInfo, getHealth: unused, getConcerns: unused, build }), []],
-    [Tappd, tappdService({ ...agent, quoter: createTaggedQuoter(quoter, ordinaryTags(), evidence) }), []],
+    [Tappd, tappdService({ ...agent, quoter: createTaggedQuoter(quoter, evidence) }), []],
     [
       Worker,
       workerService({ getInfo, attestAppKey: unused, getPage: unused, getGpuPage: unused, getSitePage: unused, build }),

@@ -15,7 +15,6 @@ import tempfile
 from concurrent.futures import ThreadPoolExecutor
 from importlib.metadata import distributions, requires
 from pathlib import Path
-from unittest import mock
 
 from dstack import DstackClient, DstackClientV1, DstackError
 from dstack._address import SOCKETS, explain_failure
@@ -80,30 +79,6 @@ def _challenges(system: dict) -> None:
                 answer = json.loads(json.dumps(client.answer_challenge(given)))
                 equal(list(answer), ["attestation"])
                 true(data.hex() in answer["attestation"], "other data")
-    with check("dstack-node answer_challenge: the tag for older agents"), tempfile.TemporaryDirectory() as directory:
-        with socket.socket(socket.AF_UNIX) as older, ThreadPoolExecutor(1) as pool:
-            older.bind(f"{directory}/agent.sock")
-            older.listen()
-            older.settimeout(30)
-
-            def asks(given: bytes, *tags: bytes) -> None:
-                """The agent refuses all but the last request, as one of 0.4 does."""
-                call = pool.submit(DstackClient(older.getsockname()).answer_challenge, given)
-                for tag in tags:
-                    with older.accept()[0] as connection:
-                        refusal = b'400 No\r\n\r\n{"error":"","code":"INVALID_ARGUMENT"}'
-                        request = b""
-                        while not request.endswith(b"}"):
-                            request += connection.recv(4096)
-                        answer = {"attestation": hashlib.sha512(tag + given).hexdigest()}
-                        connection.sendall(b"HTTP/1.0 " + (f"200 OK\r\n\r\n{json.dumps(answer)}".encode() if tag == tags[-1] else refusal))
-                    true(hashlib.sha512(tag + given).hexdigest().encode() in request, "another tag")
-                equal(call.result(), answer)
-
-            asks(b"key", b"app-data:")
-            asks(challenge, b"dstack-challenge:", b"app-data:")
-            with mock.patch("os.path.exists", lambda path: path == "/var/run/tappd.sock"):
-                asks(b"key", b"dstack-challenge:")
     with check("dstack-node answer_challenge: a caller's mistake is no outage"):
         absent = DstackClient("/nowhere")
         for given in (None, "", "0x", "abc", "xy", "ab\n", "ab cd", "00" * 65, b"", bytes(65), ["ab"], 12):

@@ -1,7 +1,7 @@
 import { globSync, readFileSync } from 'node:fs';
 import { join } from 'node:path';
 import { expect, it } from 'vitest';
-import { CHALLENGE_MARK, REPORT_DATA_TAG } from '../../../src/lib/crypto/report-data.js';
+import { REPORT_DATA_TAG } from '../../../src/lib/crypto/report-data.js';
 import { SIGNED_MESSAGE_PREFIX } from '../../../src/lib/crypto/sign-message.js';
 
 const root = join(import.meta.dirname, '../../..');
@@ -49,8 +49,7 @@ it.each([
   'sdk/typescript/src/challenge.ts',
   'sdk/python/dstack/_challenge.py',
   'sdk/rust/src/challenge.rs',
-])('%s has the mark and both tags of challenges', (path) => {
+])('%s has both tags of challenges', (path) => {
   const { challenge, appData } = REPORT_DATA_TAG;
-  for (const text of [Buffer.from(CHALLENGE_MARK).toString(), `${challenge}:`, `${appData}:`])
-    expect(read(path)).toMatch(new RegExp(`["'\`]${text}["'\`]`));
+  for (const text of [`${challenge}:`, `${appData}:`]) expect(read(path)).toMatch(new RegExp(`["'\`]${text}["'\`]`));
 });

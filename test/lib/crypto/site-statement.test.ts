@@ -79,7 +79,7 @@ it('has no tree without a challenge', () => {
   expect(() => new ChallengeTree([])).toThrow(RangeError);
 });
 
-it('is asked for by a mark that older agents know the start of, and that no challenge of 32 bytes has', () => {
+it('is asked for by a mark that begins with that of every challenge, and that no challenge of 32 bytes has', () => {
   const withRandom = (count: number) => Buffer.concat([SITE_MARK, Buffer.alloc(count, 7)]);
   expect([16, 23, 24, 48].map((count) => isSiteChallenge(withRandom(count)))).toEqual([false, false, true, true]);
   expect(isSiteChallenge(Buffer.concat([newChallenge(), Buffer.alloc(8)]))).toBe(false);

@@ -232,11 +232,9 @@ export type RawQuoteArgs = Message<"dstack.guestagent.v1.RawQuoteArgs"> & {
   reportData: Uint8Array;
 
   /**
-   * A verifier's challenge, at most 64 bytes. The agent attests SHA-512(tag ‖ ":" ‖ challenge), which gets no caller a
-   * key or a token. The tag is `dstack-challenge` if the challenge begins with the bytes `dstack/1`, or if the application
-   * can reach Tappd. Otherwise it is `app-data`, so never attest a statement of your own under that tag. report_data must
-   * be empty, or the hash under either tag for agents that do not know this field. That of `dstack-challenge` chooses it.
-   * Tappd refuses it.
+   * A verifier's challenge, at most 64 bytes. The agent attests SHA-512("dstack-challenge:" ‖ challenge), which gets no
+   * caller a key or a token. report_data must be empty, or hold a hash for upstream's agent, which does not know this
+   * field. That hash has the tag `dstack-challenge` or `app-data`.
    *
    * @generated from field: optional bytes challenge = 1000;
    */

@@ -130,7 +130,7 @@ export type TdxQuoteArgs = Message<"dstack.guestagent.v1.TdxQuoteArgs"> & {
 
   /**
    * Text hashed before the data, with a colon between them. Empty: `app-data`. Choose your own, because some
-   * agents answer anybody's challenge under that one. `dstack-challenge` is reserved for challenges.
+   * applications answer anybody's challenge under that one. `dstack-challenge` is reserved for challenges.
    *
    * @generated from field: string prefix = 3;
    */

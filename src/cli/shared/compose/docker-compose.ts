@@ -3,10 +3,10 @@ import { readJson } from '../../../lib/encoding/json.js';
 import { decodeText } from '../../../lib/encoding/text.js';
 import { FormatError, tryRead } from '../../../lib/errors/format-error.js';
 import { type Services, servicesOf } from './extends.js';
-import { variablesIn } from '../../../lib/compose/template.js';
-import { assignmentsOf, eachText, type Table, tableOf } from '../../../lib/compose/tree.js';
+import { variablesIn } from './template.js';
+import { assignmentsOf, eachText, type Table, tableOf } from './tree.js';
 import { validate } from './validate.js';
-import { readYaml } from '../../../lib/compose/yaml.js';
+import { readYaml } from './yaml.js';
 
 export interface ComposeSource {
   /** With LF line ends and no byte order mark, so that every checkout gives the same hash. */

@@ -1,18 +1,9 @@
 import { isJsonObject } from '../../../lib/encoding/json-fields.js';
 import { FormatError } from '../../../lib/errors/format-error.js';
 import { mountOf } from './short-forms.js';
-import { hasVariable } from '../../../lib/compose/template.js';
-import {
-  assignmentsOf,
-  listOf,
-  mistakeAt,
-  namesOf,
-  shortened,
-  shortOr,
-  type Table,
-  tableOf,
-} from '../../../lib/compose/tree.js';
-import { MAX_CHARACTERS, MAX_VALUES, replacingKeys, tooLarge } from '../../../lib/compose/yaml.js';
+import { hasVariable } from './template.js';
+import { assignmentsOf, listOf, mistakeAt, namesOf, shortened, shortOr, type Table, tableOf } from './tree.js';
+import { MAX_CHARACTERS, MAX_VALUES, replacingKeys, tooLarge } from './yaml.js';
 
 const MAX_CHAIN = 64;
 const REPLACED = new Set(['command', 'entrypoint', 'test']);

@@ -1,5 +1,5 @@
-import { withDefaults } from '../../../lib/compose/template.js';
-import { shortOr } from '../../../lib/compose/tree.js';
+import { withDefaults } from './template.js';
+import { shortOr } from './tree.js';
 import type { ComposeSource } from './docker-compose.js';
 
 // No file says whether it is the next version of an application or a copy that became another one. Only the names in

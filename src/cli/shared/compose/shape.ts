@@ -1,6 +1,6 @@
 import { isJsonObject } from '../../../lib/encoding/json-fields.js';
-import { hasVariable } from '../../../lib/compose/template.js';
-import { mistakeAt, type Path, shortened } from '../../../lib/compose/tree.js';
+import { hasVariable } from './template.js';
+import { mistakeAt, type Path, shortened } from './tree.js';
 
 // The words in which schema.ts describes a Compose file. Text with a variable fits wherever text does, since only the
 // machine knows its value.

@@ -4,7 +4,7 @@ import { buildOf, type Services } from './extends.js';
 import { documentShape, serviceShape } from './schema.js';
 import { check } from './shape.js';
 import { mountsOf } from './short-forms.js';
-import { hasVariable, interpolate, MissingVariable } from '../../../lib/compose/template.js';
+import { hasVariable, interpolate, MissingVariable } from './template.js';
 import {
   assignmentsOf,
   eachText,
@@ -17,7 +17,7 @@ import {
   type Table,
   tableOf,
   textsOf,
-} from '../../../lib/compose/tree.js';
+} from './tree.js';
 
 /** Refuses what Compose would refuse whatever is sealed. @throws FormatError for the first mistake */
 export function validate(document: Table, services: Services): void {

@@ -1,5 +1,5 @@
 import { describe, expect, it } from 'vitest';
-import { interpolate } from '../../../../src/lib/compose/template.js';
+import { interpolate } from '../../../../src/cli/shared/compose/template.js';
 import { readDockerCompose } from '../../../../src/cli/shared/compose/docker-compose.js';
 import { composeConfig, needsCompose } from '../../../support/cli/real-compose.js';
 import { scratch } from '../../../support/native/addon.js';

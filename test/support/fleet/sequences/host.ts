@@ -9,7 +9,7 @@ import { listens } from '../../../../src/cli/dev/responses.js';
 import { type Settings, simulatedIn, storedIn } from '../../../../src/cli/shared/fleet-file/machine-settings.js';
 import { composeInside } from '../../../../src/cli/shared/compose/docker-compose.js';
 import { firstAppId } from '../../../../src/cli/shared/project/project.js';
-import { tableOf } from '../../../../src/lib/compose/tree.js';
+import { tableOf } from '../../../../src/cli/shared/compose/tree.js';
 import { DEVELOPMENT_ROOT_FILES } from '../../../../src/lib/config/development-root-files.js';
 import { mergeDocuments } from '../../../../src/lib/config/merge.js';
 import { sha256 } from '../../../../src/lib/crypto/sha256.js';

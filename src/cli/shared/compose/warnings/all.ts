@@ -1,5 +1,5 @@
 import { allowedNames } from '../../../../lib/crypto/sealed-env/allowed-envs.js';
-import { type Table, textsOf } from '../../../../lib/compose/tree.js';
+import { type Table, textsOf } from '../tree.js';
 
 import type { Application, Finding, UnmeasuredCode } from './application.js';
 import { clearSecretWarnings } from './clear-secrets.js';

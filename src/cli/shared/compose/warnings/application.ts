@@ -1,5 +1,5 @@
 import type { Services } from '../extends.js';
-import { shortened, type Table } from '../../../../lib/compose/tree.js';
+import { shortened, type Table } from '../tree.js';
 
 /** What the warnings are about. */
 export interface Application {

@@ -1,6 +1,6 @@
 import { buildOf } from '../extends.js';
-import { withDefaults } from '../../../../lib/compose/template.js';
-import { assignmentsOf, dotted, eachText, listOf, type Path } from '../../../../lib/compose/tree.js';
+import { withDefaults } from '../template.js';
+import { assignmentsOf, dotted, eachText, listOf, type Path } from '../tree.js';
 import { type Application, listed } from './application.js';
 
 // The measured file is no secret. Whether a text is one can only be guessed, from its name or its form.

@@ -1,6 +1,6 @@
 import { sha256 } from '../../../../lib/crypto/sha256.js';
 import { hex } from '../../../../lib/encoding/hex.js';
-import { eachText, listOf, shortened, shortOr, type Table, tableOf } from '../../../../lib/compose/tree.js';
+import { eachText, listOf, shortened, shortOr, type Table, tableOf } from '../tree.js';
 import { type Application, Groups, listed } from './application.js';
 
 /** A script that removes the containers makes Compose create them anew. */

@@ -3,17 +3,8 @@ import { posix } from 'node:path';
 import { buildOf } from '../extends.js';
 import { splitArguments } from '../shell.js';
 import { mountsOf } from '../short-forms.js';
-import { variablesIn, withDefaults } from '../../../../lib/compose/template.js';
-import {
-  assignmentsOf,
-  dotted,
-  listOf,
-  shortened,
-  shortOr,
-  type Table,
-  tableOf,
-  textsOf,
-} from '../../../../lib/compose/tree.js';
+import { variablesIn, withDefaults } from '../template.js';
+import { assignmentsOf, dotted, listOf, shortened, shortOr, type Table, tableOf, textsOf } from '../tree.js';
 import { type Application, type Finding, Groups, listed } from './application.js';
 import { ContentFlow, type Origin } from './content-flow.js';
 import { dockerfileSteps } from './dockerfile.js';

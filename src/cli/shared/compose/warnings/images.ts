@@ -1,16 +1,7 @@
 import { buildOf } from '../extends.js';
 import { mountsOf } from '../short-forms.js';
-import { withDefaults } from '../../../../lib/compose/template.js';
-import {
-  assignmentsOf,
-  dotted,
-  listOf,
-  shortened,
-  shortOr,
-  type Table,
-  tableOf,
-  textsOf,
-} from '../../../../lib/compose/tree.js';
+import { withDefaults } from '../template.js';
+import { assignmentsOf, dotted, listOf, shortened, shortOr, type Table, tableOf, textsOf } from '../tree.js';
 import { type Application, type Finding, Groups, listed } from './application.js';
 import { dockerfileInputs } from './dockerfile.js';
 

@@ -1,6 +1,6 @@
 // Says how well-known programs download, copy and run files. No such list is complete.
 import { posix } from 'node:path';
-import { shortened } from '../../../../lib/compose/tree.js';
+import { shortened } from '../tree.js';
 import { isPinned } from './images.js';
 import { INTERPRETER, SHELL } from './shell-programs.js';
 import { anyOf } from './special-variables.js';

@@ -1,4 +1,4 @@
-import { listOf, type Table, tableOf } from '../../../../lib/compose/tree.js';
+import { listOf, type Table, tableOf } from '../tree.js';
 import { type Application, listed } from './application.js';
 
 /** The keys of a service that Compose 5.5 takes and the Compose of dstack's OS images refuses. `*` is any name or entry. */

@@ -1,7 +1,7 @@
 import { posix } from 'node:path';
 import { mountsOf } from '../short-forms.js';
-import { withDefaults } from '../../../../lib/compose/template.js';
-import { dotted, listOf, shortened, shortOr, type Table, tableOf, textsOf } from '../../../../lib/compose/tree.js';
+import { withDefaults } from '../template.js';
+import { dotted, listOf, shortened, shortOr, type Table, tableOf, textsOf } from '../tree.js';
 import { type Application, type Finding, Groups, listed, type UnmeasuredCode } from './application.js';
 import { LOADS_CODE } from './special-variables.js';
 

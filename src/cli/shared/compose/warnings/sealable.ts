@@ -2,17 +2,8 @@ import { posix } from 'node:path';
 import { allowedNames, hasRule } from '../../../../lib/crypto/sealed-env/allowed-envs.js';
 import { buildOf } from '../extends.js';
 import { splitArguments } from '../shell.js';
-import { hasVariable, variablesIn } from '../../../../lib/compose/template.js';
-import {
-  assignmentsOf,
-  dotted,
-  eachText,
-  listOf,
-  type Path,
-  type Table,
-  tableOf,
-  textsOf,
-} from '../../../../lib/compose/tree.js';
+import { hasVariable, variablesIn } from '../template.js';
+import { assignmentsOf, dotted, eachText, listOf, type Path, type Table, tableOf, textsOf } from '../tree.js';
 import { type Application, type Finding, Groups, listed, type UnmeasuredCode } from './application.js';
 import { isPinned } from './images.js';
 import { type Effect, ShellUses } from './shell-uses.js';

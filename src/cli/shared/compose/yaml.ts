@@ -1,7 +1,7 @@
 import { Composer, isAlias, isMap, isNode, isScalar, isSeq, Lexer, type Node, Parser, type YAMLMap } from 'yaml';
-import { isJsonObject } from '../encoding/json-fields.js';
-import { positionIn } from '../encoding/text.js';
-import { FormatError } from '../errors/format-error.js';
+import { isJsonObject } from '../../../lib/encoding/json-fields.js';
+import { positionIn } from '../../../lib/encoding/text.js';
+import { FormatError } from '../../../lib/errors/format-error.js';
 import { shortened, type Table } from './tree.js';
 
 // The library parses. Aliases are resolved here, where what they expand to is counted and never copied.
