@@ -1,5 +1,6 @@
-// `node scripts/check-imports.ts [folder]`: src/ follows the tables of ARCHITECTURE.md and has no import cycle. oxlint can do
-// neither: it matches specifiers as text, so `lib/config` would be `config`, and it does not follow `import()`.
+// `node scripts/check-imports.ts [folder]`: src/ follows the tables of ARCHITECTURE.md, and it and the TypeScript SDK
+// have no import cycle. oxlint can check neither: it matches specifiers as text, so `lib/config` would be `config`, and
+// it does not follow `import()`.
 import { globSync, readFileSync } from 'node:fs';
 import { dirname, join, matchesGlob } from 'node:path';
 
@@ -96,13 +97,17 @@ function* cycles(graph: Graph): Generator<string> {
   for (const file of graph.keys()) yield* visit(file, []);
 }
 
-const files = globSync('src/**/*.ts', { cwd: root }).toSorted();
-const imports: Graph = new Map(files.map((file) => [file, importsOf(file)]));
+function graphOf(folder: string): Graph {
+  const files = globSync(`${folder}/**/*.ts`, { cwd: root }).toSorted();
+  return new Map(files.map((file) => [file, importsOf(file)]));
+}
+
+const imports = graphOf('src');
 const problems = [
   ...forbiddenImports(imports),
   ...forbiddenImportsOfCommands(imports),
   ...forbiddenImportsOfKms(imports),
-  ...cycles(imports),
+  ...cycles(new Map([...imports, ...graphOf('sdk/typescript/src')])),
 ];
 for (const problem of problems) console.error(problem);
 process.exitCode = problems.length === 0 ? 0 : 1;

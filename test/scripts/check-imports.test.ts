@@ -33,6 +33,16 @@ it('finds a cycle through a dynamic import, a type import and a re-export', () =
   });
 });
 
+it('finds a cycle in the TypeScript SDK', () => {
+  const { problems } = check({
+    '../sdk/typescript/src/a.ts': `import { b } from './b.js';`,
+    '../sdk/typescript/src/b.ts': `import type { A } from './a.js';`,
+  });
+  expect(problems).toEqual([
+    'import cycle: sdk/typescript/src/a.ts → sdk/typescript/src/b.ts → sdk/typescript/src/a.ts',
+  ]);
+});
+
 it('enforces the table of ARCHITECTURE.md by resolved path', () => {
   const { problems } = check({
     'app/a.ts': `import '../cli/dev/system.js'; import '../kms/admit.js';`,
@@ -96,7 +106,7 @@ it('gives each folder of the commands a row, and lets none import upward', () =>
 });
 
 it('refuses an upward import even if the table allows it', () => {
-  const page = PAGE.replace('| `audit` | ', '| `audit` | `dev`, ');
+  const page = PAGE.replace('| `audit` | `shared', '| `audit` | `dev`, `shared');
   expect(check({ 'cli/audit/a.ts': `import '../dev/a.js';` }, page).problems).toEqual([
     'src/cli/audit/a.ts imports src/cli/dev/a.ts, whose row does not come before its own',
   ]);

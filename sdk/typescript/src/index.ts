@@ -10,5 +10,5 @@ export type { Challenge } from './challenge.js';
 export type { EventLogEntry } from './event-log.js';
 export type * from './messages.js';
 export type * from './messages-v1.js';
-export type { MutualTls, MutualTlsOptions, Peer } from './mutual-tls.js';
-export type { Pem } from './mutual-tls-libraries.js';
+export type { MutualTls, MutualTlsOptions } from './mutual-tls.js';
+export type { Peer, Pem } from './mutual-tls-types.js';

@@ -2,7 +2,7 @@
 import type { Socket } from 'node:net';
 import { createServer, type Server, type TLSSocket } from 'node:tls';
 import type { Connect } from './mutual-tls-client.js';
-import type { Peer } from './mutual-tls.js';
+import type { Peer } from './mutual-tls-types.js';
 import { refusal } from './peer-check.js';
 import { connectionOf } from './peer-connections.js';
 import { watchGrpcCalls } from './slow-readers.js';

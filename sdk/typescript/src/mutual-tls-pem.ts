@@ -2,7 +2,7 @@
 import { createHash } from 'node:crypto';
 import { createSecureContext } from 'node:tls';
 import { inspect } from 'node:util';
-import type { ForLibraries, Pem } from './mutual-tls-libraries.js';
+import type { ForLibraries, Pem } from './mutual-tls-types.js';
 import { checkPeer, type Peers } from './peer-check.js';
 import type { SvidSource } from './svid-source.js';
 import type { Svid } from './svid.js';

@@ -2,8 +2,9 @@ import { agentAddress } from './agent-address.js';
 import { DstackError } from './dstack-error.js';
 import { drain } from './graceful-stop.js';
 import { clientOptions, connector } from './mutual-tls-client.js';
-import { type ForLibraries, forLibraries } from './mutual-tls-libraries.js';
+import { forLibraries } from './mutual-tls-libraries.js';
 import { secureServer } from './mutual-tls-server.js';
+import type { ForLibraries, Peer, Peers } from './mutual-tls-types.js';
 import type { HttpsAgent, TlsConnectOptions, TlsServer, TlsSocket } from './node-types.js';
 import { checkTimeout, readOptions } from './options.js';
 import { readPeers } from './peer-check.js';
@@ -18,16 +19,6 @@ export interface MutualTlsOptions {
   readonly timeoutMs?: number | undefined;
   /** Hears that a renewal fails or is overdue, and that the certificate has expired. Default: a process warning. */
   readonly onError?: ((error: DstackError) => void) | undefined;
-}
-
-/** Application ids in hex. An empty list, or an entry that is `undefined` or no id, throws a `TypeError`. */
-type Peers = readonly (string | undefined)[];
-
-/** The application at the other end of a connection. */
-export interface Peer {
-  /** Lower-case hex. */
-  readonly app_id: string;
-  readonly spiffe_id: string;
 }
 
 /** The identity of this application, which is renewed in the background. It keeps no process alive. */
