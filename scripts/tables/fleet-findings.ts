@@ -173,7 +173,7 @@ const PARTS: Readonly<Record<string, readonly Row[]>> = {
     },
     {
       codes: ['BACKUP_NEEDS_UPGRADE'],
-      text: 'The newest root has no backup, and every replica [is too old](docs/upgrading.md#what-an-older-release-lacks) to make one.',
+      text: 'The newest root has no backup, and every replica is too old to make one.',
     },
     {
       codes: ['CONTROL_NOT_SAVED'],

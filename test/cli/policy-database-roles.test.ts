@@ -107,6 +107,6 @@ it('the statements of the upgrade mend the roles that dstack-node 0.6 left half 
     CREATE ROLE policy_service LOGIN PASSWORD 'se:cr\et'; GRANT CREATE ON SCHEMA public TO policy_owner`);
   vi.stubEnv('PGPASSWORD', OWNER_PASSWORD);
   await edit(server.url('policy_owner'));
-  asAdmin(String(/```sql\n(GRANT policy_owner[^`]+)```/.exec(read('docs/releases/0.7.md'))?.[1]));
+  asAdmin(String(/```sql\n(GRANT policy_owner[^`]+)```/.exec(read('CHANGELOG.md'))?.[1]));
   await expectWorkingRoles();
 });
