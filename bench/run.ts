@@ -20,7 +20,7 @@ const { values, positionals } = parseArgs({
         'for each figure, 5 unless given; with --traffic or --lean 7, with --overload 3, with --dead-address 20, with --capacity 30 of idling, with --fleet 600, with --memory 60, with --soak 3600',
     },
     json: { type: 'boolean', default: false },
-    grpc: { type: 'boolean', default: false, description: 'only: gRPC and Connect beside node:http2 and grpc-js' },
+    grpc: { type: 'boolean', default: false, description: 'only: gRPC and gRPC-Web beside a bare Connect server' },
     handshake: { type: 'boolean', default: false, description: 'only: a new KMS connection beside a bare mTLS server' },
     memory: {
       type: 'boolean',

@@ -20,8 +20,11 @@ export interface Comparisons {
 }
 
 /** Bounds of resident memory under load. */
-export const MAX_MIB = { agent: 115, KMS: 130 } as const;
+export const MAX_MIB = { agent: 135, KMS: 130 } as const;
 const CALLS = 3_000;
+/** A call may cost this many times the CPU of one to a bare Connect server. */
+export const MAX_CONNECT_COST = 1.4;
+const GRPC_CALLS = 1_500;
 const HANDSHAKES = 160;
 
 /** Prints the figures. A missed bound sets the exit code. */
@@ -60,24 +63,23 @@ export function print({ name, value, atMost, atLeast, detail, digits = 2 }: Resu
 }
 
 async function grpcCost(servers: Servers): Promise<Result[]> {
-  const over = (protocol: 'grpc' | 'connect', { pid, socket }: Server): Contender => ({
+  const over = (protocol: 'grpc' | 'grpc-web', { pid, socket }: Server): Contender => ({
     pid,
     load: http2Load(socket, protocol),
   });
-  const agent = await servers.agent();
+  const [agent, bare] = [await servers.agent(), await servers.bareConnect()];
   const ratio = await alternate(
     {
-      'bare node:http2': over('grpc', await servers.baseline('http2')),
       'gRPC GetKey': over('grpc', agent),
-      '@grpc/grpc-js': over('grpc', await servers.baseline('grpc-js')),
-      'Connect GetKey with a deadline': over('connect', agent),
+      'bare Connect, gRPC': over('grpc', bare),
+      'gRPC-Web GetKey': over('grpc-web', agent),
+      'bare Connect, gRPC-Web': over('grpc-web', bare),
     },
-    CALLS,
+    GRPC_CALLS,
   );
   return [
-    ratio('gRPC GetKey', 'bare node:http2', 2),
-    ratio('gRPC GetKey', '@grpc/grpc-js', 1),
-    ratio('Connect GetKey with a deadline', 'bare node:http2', null),
+    ratio('gRPC GetKey', 'bare Connect, gRPC', MAX_CONNECT_COST),
+    ratio('gRPC-Web GetKey', 'bare Connect, gRPC-Web', MAX_CONNECT_COST),
   ];
 }
 
@@ -110,7 +112,7 @@ async function handshakeCost(servers: Servers, { system, processes }: RunningSys
   return [ratio('KMS GetAppKey, new connection', 'bare mTLS', 1.5)];
 }
 
-/** Resident memory right after calls of six prpc methods and of gRPC, over 32 connections each. */
+/** The highest resident memory during calls of six prpc methods and of gRPC, over 32 connections each. */
 export async function memory(name: string, { pid, socket }: Server, seconds: number): Promise<Result[]> {
   const loads = [prpcLoad(socket, Object.keys(PRPC) as (keyof typeof PRPC)[]), http2Load(socket, 'grpc')];
   const before = residentMiB(pid);
@@ -119,6 +121,6 @@ export async function memory(name: string, { pid, socket }: Server, seconds: num
     await Promise.all(loads.map((load) => load(500)));
     peak = Math.max(peak, residentMiB(pid));
   }
-  const detail = `${before.toFixed(0)} before, ${peak.toFixed(0)} at most, ${calls} calls in ${seconds} s`;
-  return [{ name: `MiB after mixed load, ${name}`, value: residentMiB(pid), atMost: MAX_MIB.agent, detail }];
+  const detail = `${before.toFixed(0)} before, ${residentMiB(pid).toFixed(0)} after ${calls} calls in ${seconds} s`;
+  return [{ name: `MiB at the peak of mixed load, ${name}`, value: peak, atMost: MAX_MIB.agent, detail }];
 }

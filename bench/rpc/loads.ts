@@ -5,23 +5,23 @@ import { Agent as HttpsAgent, request as httpsRequest } from 'node:https';
 import { connect as connectSocket } from 'node:net';
 import { createSecureContext, type SecureContext } from 'node:tls';
 import { create, toBinary } from '@bufbuild/protobuf';
+import { encodeEnvelope } from '@connectrpc/connect/protocol';
 import { GuestAgent } from '../../gen/dstack/guestagent/v1/guest_agent_pb.js';
 import type { System } from '../../src/cli/dev/bring-up.js';
-import { envelope } from '../../src/http/connect/envelope.js';
 import type { Load } from './rounds.js';
 
 const CONNECTIONS = 32;
 const JSON_POST = { method: 'POST', headers: { 'content-type': 'application/json' } };
 const KEY = { path: 'my-api-key', purpose: 'bench' };
 const { input } = GuestAgent.method.getKey;
-const MESSAGE = toBinary(input, create(input, KEY));
+const MESSAGE = encodeEnvelope(0, toBinary(input, create(input, KEY)));
 export const GET_KEY_PATH = `/${GuestAgent.typeName}/GetKey`;
 const GET_KEY = { ':method': 'POST', ':path': GET_KEY_PATH };
 
 /** GetKey over HTTP/2, always with a deadline. */
 export const HTTP2 = {
-  grpc: [{ 'content-type': 'application/grpc', te: 'trailers', 'grpc-timeout': '20S' }, envelope(MESSAGE)],
-  connect: [{ 'content-type': 'application/proto', 'connect-timeout-ms': '20000' }, MESSAGE],
+  grpc: [{ 'content-type': 'application/grpc', te: 'trailers', 'grpc-timeout': '20S' }, MESSAGE],
+  'grpc-web': [{ 'content-type': 'application/grpc-web+proto', 'grpc-timeout': '20S' }, MESSAGE],
 } as const;
 
 export const PRPC = {
@@ -59,7 +59,7 @@ function http2Call(
     let ok = false;
     const stream = session.request(headers).on('error', reject);
     if (grpc) stream.on('trailers', (trailers) => (ok = trailers['grpc-status'] === '0'));
-    else stream.on('response', (response) => (ok = response[':status'] === 200));
+    else stream.on('data', (chunk: Buffer) => (ok ||= chunk.includes('grpc-status: 0\r\n')));
     stream.on('close', () => (ok ? resolve() : reject(new Error('GetKey over HTTP/2 failed'))));
     stream.resume().end(body);
   });

@@ -94,9 +94,10 @@ export class Servers {
     return { pid: child.pid ?? -1, socket };
   }
 
-  async baseline(kind: 'http2' | 'grpc-js'): Promise<Server> {
-    const socket = join(this.#directory, `${kind}.sock`);
-    return { pid: await this.#start([BASELINE, kind, socket]), socket };
+  /** A Connect server whose `GetKey` answers a constant. */
+  async bareConnect(): Promise<Server> {
+    const socket = join(this.#directory, 'connect.sock');
+    return { pid: await this.#start([BASELINE, 'connect', socket]), socket };
   }
 
   /** @returns the process id */

@@ -6,7 +6,7 @@ import { installedPackage } from '../installed-package.js';
 import { type LeanSite, leanSite } from '../lean-kms.js';
 import { median, percentile } from '../median.js';
 import { startRelay } from '../policy-relay.js';
-import { MAX_MIB, print } from '../rpc/comparisons.js';
+import { MAX_CONNECT_COST, MAX_MIB, print } from '../rpc/comparisons.js';
 import { GET_KEY_PATH, handshakeLoad, HTTP2, keptAliveLoad, PRPC } from '../rpc/loads.js';
 import type { Load, Result } from '../rpc/rounds.js';
 import { CHECKOUT, type Kms, type Server, Servers } from '../rpc/servers.js';
@@ -22,7 +22,7 @@ interface Call<S> {
 
 const NO_DEARER = 1.1;
 
-function agentCalls(bareHttp2: Server): Call<Server>[] {
+function agentCalls(bareConnect: Server): Call<Server>[] {
   const prpc =
     (method: keyof typeof PRPC, json: string = PRPC[method]) =>
     ({ socket }: Server): Load =>
@@ -40,7 +40,7 @@ function agentCalls(bareHttp2: Server): Call<Server>[] {
     {
       name: 'gRPC GetKey',
       load: ({ socket }) => grpcLoad(socket, headers, GET_KEY_PATH, message),
-      bare: { name: 'bare node:http2', server: bareHttp2, atMost: 1.7 },
+      bare: { name: 'bare Connect', server: bareConnect, atMost: MAX_CONNECT_COST },
     },
   ];
 }
@@ -68,7 +68,7 @@ export async function benchTraffic(directory: string, against: string | null, se
   );
   try {
     const agents = await Promise.all(packages.map((folder) => servers.agent(folder)));
-    await measure('agent', agents, agentCalls(await servers.baseline('http2')), seconds);
+    await measure('agent', agents, agentCalls(await servers.bareConnect()), seconds);
     servers.stop();
     const kmss = await Promise.all(packages.map((folder) => servers.kms(folder)));
     await measure('KMS', kmss, KMS_CALLS, seconds);
@@ -125,7 +125,8 @@ async function measure<S extends { readonly pid: number }>(
   const turns = await mixedRounds(rows, seconds);
   for (const [at, { name, bare }] of calls.entries()) {
     const [ours = [], ...others] = turns[at] ?? [];
-    print(servers.length === 1 ? alone(name, ours) : ratio(name, ours, others[0] ?? [], NO_DEARER));
+    // A call with a bare server has its bound there.
+    print(servers.length === 1 ? alone(name, ours) : ratio(name, ours, others[0] ?? [], bare ? null : NO_DEARER));
     if (bare) print(ratio(`${name} : ${bare.name}`, ours, others.at(-1) ?? [], bare.atMost));
   }
   const [ours = [], other] = servers.map((_, side) => turns.flatMap((row) => row[side] ?? []).map(({ mib }) => mib));

@@ -30,15 +30,13 @@ export class Call implements CallContext {
   /** Gives back its place among the calls in progress; null while it has none. */
   leavePlace: (() => void) | null = null;
 
-  /** Tells the call that its client has gone. */
-  readonly #presence: HttpResponse | AbortSignal;
   /** Deadline, in milliseconds of the same clock. */
   #answerBy = 0;
   #controller: AbortController | null = null;
   #abortReason: ServiceError | null = null;
   #isWatched = false;
 
-  constructor(procedure: string, door: Door, connection: Connection, response: HttpResponse, gone?: AbortSignal) {
+  constructor(procedure: string, door: Door, connection: Connection, response: HttpResponse) {
     this.procedure = procedure;
     this.door = door;
     this.connection = connection;
@@ -46,7 +44,6 @@ export class Call implements CallContext {
     this.caller = unattested(connection.peer);
     this.response = response;
     this.trace = Trace.ofCall(procedure, response.req.headers);
-    this.#presence = gone ?? response;
   }
 
   /** True when the caller's evidence was verified. */
@@ -111,11 +108,8 @@ export class Call implements CallContext {
   #watchClient(): void {
     if (this.#isWatched) return;
     this.#isWatched = true;
-    const gone = (): void => {
+    this.response.once('close', () => {
       if (!this.settled) this.abort(new ServiceError('DEADLINE_EXCEEDED', 'the client has gone'));
-    };
-    if (!(this.#presence instanceof AbortSignal)) this.#presence.once('close', gone);
-    else if (this.#presence.aborted) gone();
-    else this.#presence.addEventListener('abort', gone, { once: true });
+    });
   }
 }

@@ -30,7 +30,7 @@ function checkObject(desc: DescMessage, reader: JsonReader, camelCase: boolean, 
   }
 }
 
-/** @param body has been decoded, so it is well formed */
+/** Also throws the reader's own errors, if `body` is malformed. */
 export function checkExactBinary(desc: DescMessage, body: Uint8Array): void {
   const seen = new Set<DescField>();
   for (const reader = new BinaryReader(body); reader.pos < reader.len;) {

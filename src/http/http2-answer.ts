@@ -1,5 +1,5 @@
 import { EventEmitter } from 'node:events';
-import { constants, type OutgoingHttpHeaders, type ServerHttp2Stream } from 'node:http2';
+import { constants, type ServerHttp2Stream } from 'node:http2';
 import type { Connection } from './connection.js';
 import { type Http2Response, ignore } from './http2-messages.js';
 import { LARGE_ANSWER } from './large-answers.js';
@@ -7,39 +7,29 @@ import { type UnsentAnswers, writeInPieces } from './unsent-answers.js';
 
 type Headers = Readonly<Record<string, string>>;
 
-const GRPC_OK = { 'grpc-status': '0' };
-const WITH_TRAILERS = { waitForTrailers: true, sendDate: false };
-const [NODE_MAJOR = 0, NODE_MINOR = 0] = process.versions.node.split('.').map(Number);
-/** From 24.7 on Node takes HTTP/2 headers as a flat list, which it does not copy for each stream. */
-const TAKES_HEADER_LIST = NODE_MAJOR > 24 || (NODE_MAJOR === 24 && NODE_MINOR >= 7);
-
 /** Milliseconds between two checks whether an answer has left, and the number of checks. */
 const UPLOAD_GRACE_MS = 50;
 const UPLOAD_GRACES = 100;
 
-/** Writes whole answers to HTTP/2 streams. Each method throws when Node refuses the answer. */
+/** Writes whole answers to HTTP/2 streams. It throws when Node refuses the answer. */
 export class Http2Answers {
   readonly #common: Headers;
-  readonly #grpc: Headers;
-  readonly #grpcList: OutgoingHttpHeaders | string[];
   readonly #unsent: UnsentAnswers;
 
-  /** @param common headers of every answer but those of gRPC, which have `grpc` */
-  constructor(common: Headers, grpc: Headers, unsent: UnsentAnswers) {
+  /** @param common headers of every answer */
+  constructor(common: Headers, unsent: UnsentAnswers) {
     this.#unsent = unsent;
     this.#common = lowerCase(common);
-    this.#grpc = { ...lowerCase(grpc), 'content-type': 'application/grpc+proto' };
-    this.#grpcList = TAKES_HEADER_LIST ? [':status', '200', ...Object.entries(this.#grpc).flat()] : this.#grpc;
   }
 
-  /** @param sent runs when the answer has been handed to the kernel, or never */
+  /** `sent` runs when the answer has been handed to the kernel, or never */
   send(
     response: Http2Response,
     connection: Connection,
     status: number,
     headers: Headers,
     body: string | Uint8Array,
-    sent: (() => void) | undefined,
+    { sent, trailers }: { readonly sent?: (() => void) | undefined; readonly trailers?: Headers },
   ): void {
     const { stream } = response;
     if (!this.#claim(connection, stream, body)) return;
@@ -47,27 +37,12 @@ export class Http2Answers {
       stopUpload(stream);
       sent?.();
     });
+    if (trailers !== undefined) stream.on('wantTrailers', () => stream.sendTrailers(trailers));
     stream.respond(
       { ':status': status, ...response.headers, ...this.#common, ...lowerCase(headers) },
-      { endStream: response.req.method === 'HEAD' || body.length === 0 },
+      { endStream: response.req.method === 'HEAD' || body.length === 0, waitForTrailers: trailers !== undefined },
     );
     if (!stream.writableEnded) end(response, body);
-  }
-
-  /** @param message in its envelope */
-  sendGrpc(response: Http2Response, connection: Connection, message: Uint8Array): void {
-    const { stream, headers } = response;
-    if (!this.#claim(connection, stream, message)) return;
-    stream.on('wantTrailers', sendGrpcOk);
-    stream.respond(headers === null ? this.#grpcList : { ...this.#grpc, ...headers }, WITH_TRAILERS);
-    end(response, message);
-  }
-
-  /** In the Trailers-Only form: clients retry no call that got headers (gRFC A6). */
-  failGrpc({ stream, headers }: Http2Response, connection: Connection, status: Headers): void {
-    if (!this.#claim(connection, stream, Object.values(status).join(''))) return;
-    stream.respond({ ...this.#grpc, ...headers, ...status }, { endStream: true });
-    stopUpload(stream);
   }
 
   /**
@@ -100,10 +75,6 @@ function lowerCase(headers: Headers): Headers {
   const lower: Record<string, string> = {};
   for (const [name, value] of Object.entries(headers)) lower[name.toLowerCase()] = value;
   return lower;
-}
-
-function sendGrpcOk(this: ServerHttp2Stream): void {
-  this.sendTrailers(GRPC_OK);
 }
 
 /**

@@ -40,6 +40,20 @@ export function encodeOnce<T extends string | Uint8Array>(
   return bytes;
 }
 
+const copies = new Set<WeakRef<Uint8Array>>();
+
+/** For answers that a library encodes for each caller: returns the equal large bytes that somebody reads already. */
+export function sharedCopy(bytes: Uint8Array): Uint8Array {
+  if (bytes.length < LARGE_ANSWER) return bytes;
+  for (const copy of copies) {
+    const known = copy.deref();
+    if (known === undefined) copies.delete(copy);
+    else if (known.length === bytes.length && Buffer.compare(known, bytes) === 0) return known;
+  }
+  copies.add(new WeakRef(bytes));
+  return bytes;
+}
+
 /** Lists and nested messages could have changed in place, so an answer with any is never the same. */
 function isSame(a: Fields, b: Fields): boolean {
   const names = Object.keys(a);

@@ -38,12 +38,9 @@ export class Pipeline {
     this.#options = options;
   }
 
-  /**
-   * Creates a call and starts its clock. Every call must be settled.
-   * @param gone aborts when the client has gone (default: when the response closes)
-   */
-  open(procedure: string, door: Door, { connection, response }: Exchange, gone?: AbortSignal): Call {
-    const call = new Call(procedure, door, connection, response, gone);
+  /** Creates a call and starts its clock. Every call must be settled. */
+  open(procedure: string, door: Door, { connection, response }: Exchange): Call {
+    const call = new Call(procedure, door, connection, response);
     if (call.trace?.requestId !== undefined) answerWithId(call, call.trace.requestId);
     return call;
   }

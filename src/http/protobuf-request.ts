@@ -1,28 +1,40 @@
 import { type DescField, type DescMessage, fromBinary, type MessageShape, ScalarType } from '@bufbuild/protobuf';
 import { BinaryReader, WireType } from '@bufbuild/protobuf/wire';
-import { invalidArgument } from '../lib/errors/service-error.js';
+import { invalidArgument, ServiceError } from '../lib/errors/service-error.js';
 import { checkExactBinary } from './exact-request.js';
 import type { UnreadData } from './unread-data.js';
 
 /**
- * Decodes a binary request of any protocol. Nesting is bounded at 100 by the library, the size by the caller. `bytes`
+ * Decodes a binary request of prpc. Nesting is bounded at 100 by the library, the size by the caller. `bytes`
  * fields are views into `body`.
  * @throws ServiceError INVALID_ARGUMENT
  */
 export function decodeProtobuf<D extends DescMessage>(desc: D, body: Uint8Array, unread?: UnreadData): MessageShape<D> {
-  let message: MessageShape<D>;
-  let unknown: readonly number[];
+  const message = decoding(() => fromBinary(desc, body, { readUnknownFields: false }));
+  const unknown = checkProtobuf(desc, body, unread);
+  unread?.checkNames(message, unknown);
+  return message;
+}
+
+/**
+ * Checks the tags of a binary request of any protocol. Returns the fields that `UnreadData.checkNames` must see.
+ * @throws ServiceError INVALID_ARGUMENT
+ */
+export function checkProtobuf(desc: DescMessage, body: Uint8Array, unread?: UnreadData): ReadonlyMap<string, null> {
+  const unknown = decoding(() => checkTags(desc, body));
+  for (const number of unknown) unread?.checkRefused(number);
+  if (unread?.exact === true) decoding(() => checkExactBinary(desc, body));
+  return new Map(unknown.slice(0, 1).map((number) => [String(number), null]));
+}
+
+function decoding<T>(read: () => T): T {
   try {
-    message = fromBinary(desc, body, { readUnknownFields: false });
-    unknown = checkTags(desc, body);
+    return read();
   } catch (error) {
+    if (error instanceof ServiceError) throw error;
     const reason = error instanceof Error ? error.message : String(error);
     throw invalidArgument(`failed to decode Protobuf message: ${reason}`);
   }
-  for (const number of unknown) unread?.checkRefused(number);
-  if (unread?.exact === true) checkExactBinary(desc, body);
-  else if (unknown.length > 0) unread?.checkNames(message, new Map([[String(unknown[0]), null]]));
-  return message;
 }
 
 /**

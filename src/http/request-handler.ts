@@ -2,10 +2,8 @@ import { Shares } from './caller/shares.js';
 import { type Access, type AccessTable, ANONYMOUS } from './access.js';
 import type { BodyLimits } from './body.js';
 import { browserDoor } from './browser-door.js';
-import { libraryDoor } from './connect/library-door.js';
+import { connectHandler } from './connect/handler.js';
 import { OWN_PROCEDURES } from './connect/own-procedures.js';
-import { UnaryMethod } from './connect/unary-call.js';
-import { ConnectUnary } from './connect/unary.js';
 import type { RequestHandler } from './connection.js';
 import type { Exchange, ProtocolHandler } from './exchange.js';
 import { DEFAULT_HANDLER_LIMITS, type HandlerLimits, type HandlerOptions } from './handler-options.js';
@@ -60,12 +58,7 @@ export function createRequestHandler(options: HandlerOptions): RequestHandler {
     const { callMs, concurrentCalls, peerShare } = limits;
     const streamShares = new Shares(concurrentCalls, peerShare);
     options.watchShares?.('streams', streamShares);
-    const methods = bindings.map((binding) => new UnaryMethod(binding, pipeline, bodies));
-    const unary = new ConnectUnary(responder, methods);
-    protocols.push(
-      (exchange) => unary.serve(exchange),
-      libraryDoor({ pipeline, responder, bodies, callMs, methods, streams, streamShares, access, serving }),
-    );
+    protocols.push(connectHandler({ pipeline, responder, bodies, callMs, bindings, streams, streamShares, access, serving }));
   }
   const dispatch = (exchange: Exchange): void => {
     try {

@@ -32,7 +32,7 @@ export interface SharedBody {
 /** Node's TLS keeps room for a connection's largest write until it closes. This many bytes fit into the room of the handshake. */
 const CROWD_PIECE = 8 * 1024;
 
-export const NO_ROOM_FOR_ANSWER = 'too many answers are unread';
+const NO_ROOM_FOR_ANSWER = 'too many answers are unread';
 
 /** Writes answers with the common headers, and with Content-Length: only streams are chunked. */
 export class Responder {
@@ -45,8 +45,7 @@ export class Responder {
   constructor(headers: Readonly<Record<string, string>>, unsent: UnsentAnswers) {
     this.unsent = unsent;
     this.#common = { ...SECURITY_HEADERS, ...headers };
-    // The other security headers are for documents, and browsers show no gRPC answer as one.
-    this.#http2 = new Http2Answers(this.#common, { 'X-Content-Type-Options': 'nosniff', ...headers }, unsent);
+    this.#http2 = new Http2Answers(this.#common, unsent);
   }
 
   /**
@@ -69,7 +68,7 @@ export class Responder {
         typeof content === 'string' && content.length >= LARGE_ANSWER ? Buffer.from(content, 'latin1') : content;
       if (response instanceof Http2Response) {
         const headers = { 'content-type': contentType, 'content-length': String(body.length), ...extra };
-        this.#http2.send(response, exchange.connection, status, headers, body, sent);
+        this.#http2.send(response, exchange.connection, status, headers, body, { sent });
       } else if (this.#hasRoom(exchange, response, body))
         this.#sendHttp1(exchange, response, status, contentType, body, extra, sent);
       else this.#refuse(exchange, response);
@@ -130,19 +129,15 @@ export class Responder {
     pipeline(body, target, () => undefined);
   }
 
-  /** Answers a gRPC call over HTTP/2 with one message in its envelope. Never throws. */
-  sendGrpc({ response, connection }: Exchange, message: Uint8Array): void {
+  /** As `send` with status 200, for HTTP/2 only. */
+  sendWithTrailers(
+    { response, connection }: Exchange,
+    headers: Readonly<Record<string, string>>,
+    body: Uint8Array,
+    trailers: Readonly<Record<string, string>>,
+  ): void {
     try {
-      this.#http2.sendGrpc(response as Http2Response, connection, message);
-    } catch {
-      response.destroy();
-    }
-  }
-
-  /** Fails a gRPC call over HTTP/2. Never throws. */
-  failGrpc({ response, connection }: Exchange, status: Readonly<Record<string, string>>): void {
-    try {
-      this.#http2.failGrpc(response as Http2Response, connection, status);
+      this.#http2.send(response as Http2Response, connection, 200, headers, body, { trailers });
     } catch {
       response.destroy();
     }

@@ -1,6 +1,5 @@
 import { connect as connectHttp2 } from 'node:http2';
-import { afterAll, beforeAll, expect, it, vi } from 'vitest';
-import { ConnectUnary } from '../../src/http/connect/unary.js';
+import { afterAll, beforeAll, expect, it } from 'vitest';
 import type { Listener } from '../../src/http/listen/listener.js';
 import { listenTcp } from '../../src/http/listen/tcp.js';
 import { GET_KEY_PATH, baseUrlOf, get, handlerOf, post, raw } from '../support/http/fixture.js';
@@ -15,8 +14,6 @@ beforeAll(async () => {
 afterAll(() => listener.stop(0));
 
 const JSON_TYPE = 'Content-Type: application/json';
-/** Only the Connect library serves this spelling. */
-const RARE_JSON_TYPE = `${JSON_TYPE};charset=utf-8`;
 
 // `later` is answered in a later tick, where no caller would catch an error; `missing` is refused.
 it.each([
@@ -27,13 +24,9 @@ it.each([
   ['Connect', post(GET_KEY_PATH, '{}', JSON_TYPE).join(''), 200],
   ['Connect, later', post(GET_KEY_PATH, '{"name":"later"}', JSON_TYPE).join(''), 200],
   ['Connect, refused', post(GET_KEY_PATH, '{"name":"missing"}', JSON_TYPE).join(''), 404],
-  ['the Connect library', post(GET_KEY_PATH, '{"name":"later"}', RARE_JSON_TYPE).join(''), 200],
-  ['the Connect library, refused', post(GET_KEY_PATH, '{"name":"missing"}', RARE_JSON_TYPE).join(''), 404],
   ['an unknown method', get('/prpc/Nothing?json'), 400],
-])('an audit record that cannot be written costs no answer over %s', async (way, request, status) => {
-  const own = vi.spyOn(ConnectUnary.prototype, 'serve');
+])('an audit record that cannot be written costs no answer over %s', async (_, request, status) => {
   expect((await raw(listener, request)).status).toBe(status);
-  expect(own.mock.results.some(({ value }) => value)).toBe(way.startsWith('Connect'));
 });
 
 it('an audit record that cannot be written costs no answer over gRPC, nor that of a request without a message', async () => {

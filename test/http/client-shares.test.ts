@@ -139,7 +139,6 @@ describe('a large body waits for the turn of its sender', () => {
   it.each([
     ['over prpc', post(prpc, large)],
     ['over Connect', post(connectRpc, large, 'Content-Type: application/json')],
-    ['through the Connect library', post(connectRpc, large, 'Content-Type: application/json; charset=utf8')],
     [
       'compressed to few bytes',
       post(connectRpc, gzipSync(large), 'Content-Type: application/json', 'Content-Encoding: gzip'),
@@ -203,6 +202,8 @@ describe('a large body waits for the turn of its sender', () => {
     for (const calls of [0, 1]) {
       await expect.poll(() => turns.length).toBe(1);
       turns.pop()?.();
+      // The pause after a turn counts the promise jobs too.
+      await new Promise((resolve) => process.nextTick(resolve));
       expect(getKey).toHaveBeenCalledTimes(calls);
     }
   });

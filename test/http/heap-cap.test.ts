@@ -33,6 +33,8 @@ it('an agent with a heap of 256 MiB refuses requests beyond each limit, and goes
     [post(`${CONNECT}/GetKey`, nested, JSON_TYPE), 400, 'nested deeper'],
     [post(`${CONNECT}/GetKey`, fields, JSON_TYPE), 400, 'more than 4096 fields'],
     [post(`${CONNECT}/GetKey`, `{"x":[${'{},'.repeat(3e6)}{}]}`, JSON_TYPE), 400, 'keys and values'],
+    [post(`${CONNECT}/GetKey`, '\x78\x00'.repeat(5e6), 'Content-Type: application/proto'), 400, 'unknown field'],
+    [post(`${CONNECT}/GetKey`, Buffer.alloc(1e7), 'Content-Type: application/grpc-web'), 200, 'grpc-status: 12'],
     [post(`${CONNECT}/GetKey`, bomb, JSON_TYPE, 'Content-Encoding: gzip'), 429, 'too large'],
     [[get(`/GetKey?${'&'.repeat(5000)}`)], 400, 'more than 4096 fields'],
   ];

@@ -177,7 +177,6 @@ describe('size', () => {
   it.each([
     ['prpc', '/prpc/SignCert?json', 'application/json'],
     ['Connect', '/dstack.kms.v1.KMS/SignCert', 'application/json'],
-    ['the Connect library', '/dstack.kms.v1.KMS/SignCert', 'application/json; charset=utf8'],
   ])('a method that needs more has what it asked for over %s', async (_, path, type) => {
     const { listener } = await start();
     const exact = `{"domain":"${'a'.repeat(MIB - 13)}"}`;
@@ -204,7 +203,7 @@ describe('size', () => {
     client.socket.destroy();
   });
 
-  it.each(['application/json', 'application/proto', 'application/json; charset=utf8'])(
+  it.each(['application/json', 'application/proto'])(
     '64 KiB and a byte of %s is not accepted over Connect',
     async (type) => {
       const { listener } = await start();
@@ -238,6 +237,16 @@ describe('size', () => {
     holders[0]?.socket.destroy();
     await expect.poll(code).toBeUndefined();
     for (const holder of holders) holder.socket.destroy();
+  });
+
+  it.each([
+    ['Connect', 'application/proto', 401],
+    ['gRPC', 'application/grpc', 200],
+  ])('a caller without access is refused over %s before its body arrives', async (_, type, status) => {
+    const { listener, audit } = await start();
+    const head = { ':method': 'POST', ':path': '/dstack.kms.v1.KMS/GetAppKey', 'content-type': type };
+    expect((await ask(session(listener), head, null)).headers[':status']).toBe(status);
+    expect(audit.map(({ code }) => code)).toEqual(['UNAUTHORIZED']);
   });
 
   it('headers are bounded', async () => {

@@ -3,7 +3,7 @@ import { Code, createClient } from '@connectrpc/connect';
 import { createGrpcTransport } from '@connectrpc/connect-node';
 import { describe, expect, it, onTestFinished } from 'vitest';
 import { Health, HealthCheckResponse_ServingStatus as Status } from '../../gen/grpc/health/v1/health_pb.js';
-import { loadConnectLibrary } from '../../src/http/connect/library-door.js';
+import { loadConnectLibrary } from '../../src/http/connect/handler.js';
 import type { HandlerOptions } from '../../src/http/handler-options.js';
 import { listenTls } from '../../src/http/listen/tls.js';
 import { createRequestHandler } from '../../src/http/request-handler.js';

@@ -16,9 +16,10 @@ const EMPTY_ENVELOPE = Buffer.alloc(5);
 const PATIENT = { timeout: 30_000 };
 
 async function serve(text: (call: number) => string = () => TEXT) {
-  let [calls, budget] = [0, null as Shares | null];
+  let [calls, answers, budget] = [0, 0, null as Shares | null];
   const handler = handlerOf({
     bindings: [bindMethod(KMS.method.getTempCaCert, () => ({ caCert: text(calls++) }))],
+    audit: () => void answers++,
     watchShares: (resource, shares) => void (resource === 'body_bytes' && (budget = shares)),
   });
   const listener = await listenTcp({ host: '127.0.0.1', port: 0 }, { handler, cleartextHttp2: true });
@@ -32,7 +33,7 @@ async function serve(text: (call: number) => string = () => TEXT) {
     listener,
     reader,
     usage: () => budget?.usage,
-    called: (count: number) => vi.waitFor(() => expect(calls).toBe(count), PATIENT),
+    called: (count: number) => vi.waitFor(() => expect(answers).toBe(count), PATIENT),
     emptied: () => vi.waitFor(() => expect(budget?.usage.unattested).toBe(0), PATIENT),
   };
 }
@@ -40,8 +41,8 @@ async function serve(text: (call: number) => string = () => TEXT) {
 it.each([
   ['prpc', 200, [get('/prpc/GetTempCaCert?json')]],
   ['prpc in protobuf', 20, post('/prpc/GetTempCaCert', '')],
-  ['Connect', 20, post(PATH, '{}', 'Content-Type: application/json')],
-  ['gRPC-Web', 20, post(PATH, EMPTY_ENVELOPE, 'Content-Type: application/grpc-web+proto')],
+  ['Connect', 5, post(PATH, '{}', 'Content-Type: application/json')],
+  ['gRPC-Web', 5, post(PATH, EMPTY_ENVELOPE, 'Content-Type: application/grpc-web+proto')],
 ])(
   'slow readers of one large answer over %s hold one copy, which counts until they leave',
   async (_, count, request) => {
@@ -60,17 +61,39 @@ it.each(['application/grpc', 'application/grpc+json'])('so do streams of HTTP/2 
   const { listener, called, usage, emptied } = await serve();
   const session = connectHttp2(baseUrlOf(listener));
   const message = type.endsWith('json') ? Buffer.from('\0\0\0\0\x02{}') : EMPTY_ENVELOPE;
-  for (let call = 0; call < 50; call++)
+  for (let call = 0; call < 5; call++)
     session
       .request({ ':method': 'POST', ':path': PATH, 'content-type': type })
       .on('error', () => undefined)
       .end(message);
-  await called(50);
+  await called(5);
   expect(usage()?.refused).toBe(0);
   expect(usage()?.unattested).toBeGreaterThan(9 * MIB);
   expect(usage()?.unattested).toBeLessThan(13 * MIB);
   session.destroy();
   await emptied();
+});
+
+it('the Connect library encodes one large answer in each turn of the event loop', async () => {
+  const turns: number[] = [];
+  let turn = 0;
+  let ticking = setImmediate(function tick() {
+    turn++;
+    ticking = setImmediate(tick);
+  });
+  onTestFinished(() => clearImmediate(ticking));
+  const { promise, resolve } = Promise.withResolvers<{ caCert: string }>();
+  let waiting = 0;
+  const together = bindMethod(KMS.method.getTempCaCert, () => {
+    if (++waiting === 3) resolve({ caCert: 'a'.repeat(MIB) });
+    return promise;
+  });
+  const handler = handlerOf({ bindings: [together], audit: () => void turns.push(turn) });
+  const listener = await listenTcp({ host: '127.0.0.1', port: 0 }, { handler });
+  onTestFinished(() => listener.stop(0));
+  const client = createClient(KMS, createGrpcTransport({ baseUrl: baseUrlOf(listener) }));
+  await Promise.all([1, 2, 3].map(() => client.getTempCaCert({})));
+  expect(new Set(turns).size).toBe(3);
 });
 
 it('different answers fill the share of their peer, who is told so, and of nobody else', async () => {

@@ -2,7 +2,7 @@ import { type KmsDependencies, kmsService, readOnlyService } from '../../kms/han
 import { together, urls } from '../../http/rpcs.js';
 import { listenTcp, type TcpPlace } from '../../http/listen/tcp.js';
 import { listenTls, type TlsListener } from '../../http/listen/tls.js';
-import { loadConnectLibrary } from '../../http/connect/library-door.js';
+import { loadConnectLibrary } from '../../http/connect/handler.js';
 import { ONBOARDING_IS_OVER } from '../../http/hints/route-hints.js';
 import { REPLICA_HEADER } from '../../http/one-replica.js';
 import { createRequestHandler } from '../../http/request-handler.js';

@@ -1,6 +1,6 @@
 import { ServerMetrics } from '../../daemon/telemetry/server-metrics.js';
 import { auditTo } from '../../http/call-log.js';
-import { loadConnectLibrary } from '../../http/connect/library-door.js';
+import { loadConnectLibrary } from '../../http/connect/handler.js';
 import type { Listener } from '../../http/listen/listener.js';
 import { listenTcp } from '../../http/listen/tcp.js';
 import { createRequestHandler } from '../../http/request-handler.js';

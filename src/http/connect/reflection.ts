@@ -1,5 +1,5 @@
 import { create, type DescService, fromBinary, type MessageInitShape, toBinary } from '@bufbuild/protobuf';
-import { Code, type HandlerContext } from '@connectrpc/connect';
+import { Code, type ServiceImpl } from '@connectrpc/connect';
 import {
   ServerReflection,
   type ServerReflectionRequest,
@@ -7,7 +7,7 @@ import {
   ServerReflectionResponseSchema,
 } from '../../../gen/grpc/reflection/v1/reflection_pb.js';
 import * as v1alpha from '../../../gen/grpc/reflection/v1alpha/reflection_pb.js';
-import type { ExtraRoutes, RunCall } from './fallback.js';
+import type { ConnectCall } from './connect-call.js';
 import { file_dstack_errors_v1_errors } from '../../../gen/dstack/errors/v1/errors_pb.js';
 import { SchemaIndex } from './schema-index.js';
 
@@ -18,22 +18,22 @@ type Outcome = NonNullable<Answer['messageResponse']>;
  * gRPC server reflection (https://github.com/grpc/grpc/blob/master/doc/server-reflection.md): v1, and the v1alpha that
  * older tools use; only the package name differs. It reveals the schema, which is public, and nothing else.
  */
-export function reflectionRoutes(services: readonly DescService[]): ExtraRoutes {
+export function reflectionServices(services: readonly DescService[], call: () => ConnectCall): { readonly v1: ServiceImpl<typeof ServerReflection>; readonly v1alpha: ServiceImpl<typeof v1alpha.ServerReflection> } {
   const index = new SchemaIndex(
     [...services, ServerReflection, v1alpha.ServerReflection],
     // No method has it as an answer, but every error carries one.
     [file_dstack_errors_v1_errors],
   );
-  return (router, run) => {
-    router.rpc(ServerReflection.method.serverReflectionInfo, (requests, context) =>
-      answerAll(requests, index, context, run),
-    );
-    router.rpc(v1alpha.ServerReflection.method.serverReflectionInfo, async function* (requests, context) {
-      for await (const answer of answerAll(toV1(requests), index, context, run)) {
-        const bytes = toBinary(ServerReflectionResponseSchema, create(ServerReflectionResponseSchema, answer));
-        yield fromBinary(v1alpha.ServerReflectionResponseSchema, bytes);
-      }
-    });
+  return {
+    v1: { serverReflectionInfo: (requests) => answerAll(requests, index, call()) },
+    v1alpha: {
+      async *serverReflectionInfo(requests) {
+        for await (const answer of answerAll(toV1(requests), index, call())) {
+          const bytes = toBinary(ServerReflectionResponseSchema, create(ServerReflectionResponseSchema, answer));
+          yield fromBinary(v1alpha.ServerReflectionResponseSchema, bytes);
+        }
+      },
+    },
   };
 }
 
@@ -45,10 +45,9 @@ async function* toV1(requests: AsyncIterable<v1alpha.ServerReflectionRequest>): 
 async function* answerAll(
   requests: AsyncIterable<ServerReflectionRequest>,
   index: SchemaIndex,
-  context: HandlerContext,
-  run: RunCall,
+  call: ConnectCall,
 ): AsyncIterable<Answer> {
-  await run(context, () => ({}));
+  call.accept();
   for await (const request of requests) {
     yield { validHost: request.host, originalRequest: request, messageResponse: outcome(request, index) };
   }

@@ -1,24 +1,16 @@
 // Refusals of requests that reach no method. A gRPC client gets a status, because it shows its user nothing else and
 // retries nothing else.
 import type { DescMethod } from '@bufbuild/protobuf';
-import { ServiceError } from '../../lib/errors/service-error.js';
 import { isHttp2 } from '../body.js';
-import type { HttpRequest } from '../connection.js';
-import { toWireError } from '../error-map.js';
 import { type Exchange, headerValue } from '../exchange.js';
 import type { Responder } from '../respond.js';
-import { grpcErrorStatus } from './error.js';
 
-const GRPC = /^application\/grpc(?:$|[+;])/i;
-const GRPC_WEB = /^application\/grpc-web(?:$|[+;])/i;
-
-export function isGrpc(request: HttpRequest): boolean {
-  return isHttp2(request) && isPostOf(GRPC, request);
-}
+const GRPC = /^application\/grpc(-web)?(?:$|[+;])/i;
+const GRPC_STATUS = { unimplemented: '12', unavailable: '14' } as const;
 
 /** Every protocol defines what status 503 means, so Connect needs no encoder here. */
 export function refuseUnavailable(responder: Responder, exchange: Exchange, reason: string): void {
-  if (!refuseOverGrpc(responder, exchange, new ServiceError('NOT_READY', reason)))
+  if (!refuseOverGrpc(responder, exchange, 'unavailable', reason))
     responder.send(exchange, 503, 'text/plain; charset=utf-8', 'Service Unavailable');
 }
 
@@ -31,20 +23,28 @@ export function refuseMediaType(responder: Responder, exchange: Exchange, { meth
   responder.send(exchange, 415, 'text/plain; charset=utf-8', `Unsupported Media Type. ${step}\n`);
 }
 
-/** Fails a gRPC or gRPC-Web call; otherwise returns false and does nothing. */
-export function refuseOverGrpc(responder: Responder, exchange: Exchange, error: ServiceError): boolean {
+/** Fails a gRPC or gRPC-Web call in the Trailers-Only form; otherwise returns false and does nothing. */
+export function refuseOverGrpc(
+  responder: Responder,
+  exchange: Exchange,
+  status: keyof typeof GRPC_STATUS,
+  message: string,
+): boolean {
   const { request } = exchange;
-  const isWeb = isPostOf(GRPC_WEB, request);
-  if (!isWeb && !isGrpc(request)) return false;
-  // No method has failed, and Connect's conformance suite expects no details then.
-  const status = grpcErrorStatus({ ...toWireError(error), details: [] });
+  const type = headerValue(request, 'content-type') ?? '';
+  const [isGrpc, web] = GRPC.exec(type) ?? [];
+  if (request.method !== 'POST' || isGrpc === undefined || (web === undefined && !isHttp2(request))) return false;
   // Clients look at the codec before the status, although there is no message.
-  const codec = /\+json/i.test(headerValue(request, 'content-type') ?? '') ? 'json' : 'proto';
-  if (isWeb) responder.send(exchange, 200, `application/grpc-web+${codec}`, '', status);
-  else responder.failGrpc(exchange, { 'content-type': `application/grpc+${codec}`, ...status });
+  const codec = /\+json/i.test(type) ? 'json' : 'proto';
+  const trailers = { 'grpc-status': GRPC_STATUS[status], 'grpc-message': grpcMessage(message) };
+  responder.send(exchange, 200, `application/grpc${web === undefined ? '' : '-web'}+${codec}`, '', trailers);
   return true;
 }
 
-function isPostOf(type: RegExp, request: HttpRequest): boolean {
-  return request.method === 'POST' && type.test(headerValue(request, 'content-type') ?? '');
+/**
+ * Escapes only what gRPC demands, and spaces at the ends, which no header may have. grpc-js decodes no `%3A`.
+ * @param text without half a surrogate pair
+ */
+export function grpcMessage(text: string): string {
+  return text.replace(/[^ -$&-~]+|^ | $/g, encodeURIComponent);
 }

@@ -1,6 +1,5 @@
 import { refuseOverGrpc } from '../connect/refusals.js';
 import { type Exchange, headerValue } from '../exchange.js';
-import { ServiceError } from '../../lib/errors/service-error.js';
 import type { Responder } from '../respond.js';
 import type { RouteHints } from './route-hints.js';
 
@@ -28,7 +27,7 @@ export function sendNotFound(responder: Responder, exchange: Exchange, hints: Ro
   if (generated) {
     const missing = `this listener has no ${isProcedure ? `method ${path.slice(1)}` : 'such method'}`;
     const message = hint === undefined ? missing : `${missing}. ${hint}`;
-    if (!isProcedure || !refuseOverGrpc(responder, exchange, new ServiceError('NOT_FOUND', message)))
+    if (!isProcedure || !refuseOverGrpc(responder, exchange, 'unimplemented', message))
       sendJson({ code: 'unimplemented', message });
   } else if (wantsJson) sendJson({ hint });
   else responder.send(exchange, 404, 'text/html; charset=utf-8', page(hint));

@@ -2,10 +2,11 @@ import { create, type DescMessage, type MessageShape } from '@bufbuild/protobuf'
 import { invalidArgument } from '../../lib/errors/service-error.js';
 import { checkExactJson } from '../exact-request.js';
 import { decodeProtobuf } from '../protobuf-request.js';
-import { hasByteOrderMark, jsonFields, jsonText } from '../rest/json-request.js';
+import { jsonFields, jsonText } from '../rest/json-request.js';
 import { askedIn, isDemand, isEmptyDemand, type UnreadData } from '../unread-data.js';
 import { decodePrpcJson } from './decode-json.js';
 import { decodePrpcQuery } from './decode-query.js';
+import { utf8Text } from './json-parse.js';
 import type { PrpcEntry } from './method-table.js';
 import type { PrpcEncoding, PrpcMode } from './mode.js';
 import { parseQuery } from './query-tree.js';
@@ -28,11 +29,9 @@ export function decodeBody(entry: PrpcEntry, mode: PrpcMode, encoding: PrpcEncod
     return create(method.input);
   }
   if (encoding === 'protobuf') return decodePrpcBinary(method.input, body, unread);
-  if (mode.strict === true && hasByteOrderMark(body))
-    throw invalidArgument('the body begins with a byte order mark: remove it, or leave out `?json`');
   if (mode.open === true && (body[0] ?? 0) <= 0x20 && isProtobuf(method.input, body))
     throw invalidArgument('the body is valid as JSON and as protobuf: send a Content-Type');
-  const text = jsonText(body);
+  const text = mode.strict === true ? utf8Text(body) : jsonText(body);
   if (unread.exact) checkExactJson(method.input, text, false);
   return decodePrpcJson(method.input, text, (message) => unread.checkNames(message, jsonFields(text, isDemand)));
 }

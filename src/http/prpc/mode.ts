@@ -1,4 +1,4 @@
-import { hasByteOrderMark, jsonFields, jsonText } from '../rest/json-request.js';
+import { jsonFields, jsonText } from '../rest/json-request.js';
 import { percentDecode } from './percent-decode.js';
 
 export type PrpcEncoding = 'json' | 'protobuf';
@@ -42,12 +42,12 @@ export function prpcMode(verb: string, query: string | null, contentType: string
 
 /**
  * The encoding of a request whose body has arrived. Text is told by its first byte, `{` or a letter: in protobuf it
- * would begin a field numbered 11 to 15, which no request has.
+ * would begin a field numbered 11 to 15, which no request has. The first byte of a UTF-8 mark is no tag at all.
  */
 export function encodingOf({ open, dispatch }: PrpcMode, body: Uint8Array): PrpcEncoding {
   const [first] = body;
   if (open !== true || first === undefined) return dispatch;
-  return (first > 0x5a && first < 0x80) || hasByteOrderMark(body) || isIndentedObject(body) ? 'json' : 'protobuf';
+  return (first > 0x5a && first < 0x80) || first === 0xef || isIndentedObject(body) ? 'json' : 'protobuf';
 }
 
 /** White space is also a valid protobuf tag, so only the whole body can tell. */

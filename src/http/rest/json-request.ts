@@ -1,24 +1,17 @@
-import { decodeText } from '../../lib/encoding/text.js';
-import { readOrThrow } from '../../lib/errors/format-error.js';
 import { invalidArgument } from '../../lib/errors/service-error.js';
-import { JsonReader, OPEN_OBJECT, utf8Text } from '../prpc/json-parse.js';
+import { JsonReader, OPEN_OBJECT } from '../prpc/json-parse.js';
 
 const MAX_FIELDS = 4096;
 
-/** No protobuf message begins like this: wire types 6 and 7 do not exist. */
-export function hasByteOrderMark(body: Uint8Array): boolean {
-  const first = body[0];
-  if (first === 0xef) return body[1] === 0xbb && body[2] === 0xbf;
-  return (first === 0xff && body[1] === 0xfe) || (first === 0xfe && body[1] === 0xff);
-}
+const UTF8 = new TextDecoder('utf-8', { fatal: true });
 
-/** The text of a JSON body, which may be a file that an editor saved. @throws ServiceError INVALID_ARGUMENT */
+/** The text of a JSON body, which may be a file that an editor saved with a UTF-8 mark. @throws ServiceError INVALID_ARGUMENT */
 export function jsonText(body: Uint8Array): string {
-  if (!hasByteOrderMark(body)) return utf8Text(body);
-  return readOrThrow(
-    () => decodeText(body),
-    (reason) => invalidArgument(`the body ${reason}`),
-  );
+  try {
+    return UTF8.decode(body);
+  } catch {
+    throw invalidArgument('invalid unicode code point: the body is not UTF-8');
+  }
 }
 
 /**

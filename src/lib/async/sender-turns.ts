@@ -21,10 +21,15 @@ export function senderTurns(rest: number, now: () => number = () => performance.
       work();
     } finally {
       // Also after work that throws all the same: the others still get their turn.
-      const pause = rest * (now() - from);
-      if (pause < 1) setImmediate(next);
-      else setTimeout(next, pause);
+      if (rest === 0) setImmediate(next);
+      // The Connect library decodes a body in promise jobs, which have all run by this tick.
+      else queueMicrotask(() => process.nextTick(pauseAfter, from));
     }
+  };
+  const pauseAfter = (from: number): void => {
+    const pause = rest * (now() - from);
+    if (pause < 1) setImmediate(next);
+    else setTimeout(next, pause);
   };
   return (sender, work) => {
     lanes.add(sender, work);

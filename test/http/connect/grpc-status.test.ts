@@ -1,18 +1,16 @@
-// Errors as grpc-js sees them. Plain calls take our own path, and compressed ones that of the Connect library.
+// Errors as grpc-js sees them. 
 import { readFileSync } from 'node:fs';
 import { gzipSync } from 'node:zlib';
 import { Client, compressionAlgorithms, credentials, Metadata, status, type StatusObject } from '@grpc/grpc-js';
+import { encodeEnvelope } from '@connectrpc/connect/protocol';
 import { describe, expect, it, onTestFinished } from 'vitest';
 import { SpiffeWorkloadAPI } from '../../../gen/spiffe/workload/workload_pb.js';
 import { ANONYMOUS } from '../../../src/http/access.js';
-import { grpcMessage } from '../../../src/http/connect/error.js';
+import { grpcMessage } from '../../../src/http/connect/refusals.js';
 import type { RequestHandler } from '../../../src/http/connection.js';
 import { listenUnix } from '../../../src/http/listen/unix.js';
 import { bindStream } from '../../../src/http/server-stream.js';
 import { ServiceError } from '../../../src/lib/errors/service-error.js';
-import { envelope } from '../../../src/http/connect/envelope.js';
-import { KMS } from '../../../gen/dstack/kms/v1/kms_pb.js';
-import { bindMethod } from '../../../src/http/method.js';
 import { GET_KEY_PATH, handlerOf, KEY, post, raw, RawClient, socketPath } from '../../support/http/fixture.js';
 
 const SERVICE_CONFIG = readFileSync(
@@ -20,6 +18,7 @@ const SERVICE_CONFIG = readFileSync(
   'utf8',
 ).replace('"0.5s"', '"0.01s"');
 const TEXT = 'failed: a/b?c=d&e, "100%" of é\n😀';
+const envelope = (message: Uint8Array): Uint8Array => encodeEnvelope(0, message);
 const same = (bytes: Buffer): Buffer => bytes;
 
 async function serve(handler: RequestHandler) {
@@ -122,8 +121,7 @@ describe('a call in gRPC-Web', () => {
   it.each<[string, status, Uint8Array, string[]]>([
     ['incomplete envelope', status.INVALID_ARGUMENT, EMPTY.with(4, 1), []],
     ['extra input message', status.UNIMPLEMENTED, Buffer.concat([EMPTY, EMPTY]), []],
-    ['unknown flags 2', status.INVALID_ARGUMENT, EMPTY.with(0, 2), []],
-    ['without grpc-encoding', status.INTERNAL, EMPTY.with(0, 1), []],
+    ['do not know how to decompress', status.INTERNAL, EMPTY.with(0, 1), []],
     ['not compressed with gzip', status.INVALID_ARGUMENT, envelope(KEY).with(0, 1), [GZIP]],
     [
       'too many requests in progress',
@@ -137,22 +135,21 @@ describe('a call in gRPC-Web', () => {
     expect(answer).toContain(`grpc-status: ${code}\r\n`);
   });
 
-  it('is refused when its large answer has no room', async () => {
-    const bindings = [bindMethod(KMS.method.getTempCaCert, () => ({ caCert: 'a'.repeat(256 * KIB) }))];
-    const answer = await sent(handlerOf({ ...peerHas(40), bindings }), '/dstack.kms.v1.KMS/GetTempCaCert', EMPTY);
-    expect(answer).toContain('too many answers are unread');
-    expect(answer).toContain(`grpc-status: ${status.RESOURCE_EXHAUSTED}\r\n`);
+  it.each([30, 256])('is refused when its answer of %i KiB has no room', async (size) => {
+    const answer = (kib: number) => sent(handlerOf(peerHas(kib), () => Buffer.alloc(size * KIB)), GET_KEY_PATH, EMPTY);
+    expect(await answer(1024)).toContain('grpc-status: 0');
+    expect(await answer(24)).toMatch(/^HTTP\/1.1 429 .*too many answers are unread/s);
   });
 
-  it('is broken off when a message of its answer has no room', async () => {
-    const answer = (kib: number) =>
-      sent(
-        handlerOf(peerHas(kib), () => Buffer.alloc(30 * KIB)),
-        GET_KEY_PATH,
-        EMPTY,
-      );
+  it('is broken off when a message of its stream has no room', async () => {
+    const stream = bindStream(SpiffeWorkloadAPI.method.fetchX509SVID, async function* () {
+      yield { crl: [Buffer.alloc(30 * KIB)] };
+    });
+    const procedure = 'SpiffeWorkloadAPI/FetchX509SVID';
+    const access = new Map([[procedure, ANONYMOUS]]);
+    const answer = (kib: number) => sent(handlerOf({ ...peerHas(kib), streams: [stream], access }), `/${procedure}`, EMPTY);
     expect(await answer(80)).toContain('grpc-status: 0');
-    expect(await answer(40)).toBe('');
+    expect(await answer(24)).toBe('');
   });
 
   it('opens no stream whose request has no room', async () => {

@@ -12,8 +12,7 @@ import { FileDescriptorProtoSchema } from '@bufbuild/protobuf/wkt';
 import { request as httpRequest } from 'node:http';
 import { connect as connectNet } from 'node:net';
 import { connect as connectTls } from 'node:tls';
-import { afterAll, beforeAll, describe, expect, it, vi } from 'vitest';
-import { ConnectUnary } from '../../../src/http/connect/unary.js';
+import { afterAll, beforeAll, describe, expect, it } from 'vitest';
 import { ErrorDetailSchema } from '../../../gen/dstack/errors/v1/errors_pb.js';
 import { KMS } from '../../../gen/dstack/kms/v1/kms_pb.js';
 import { Health, HealthCheckResponse_ServingStatus } from '../../../gen/grpc/health/v1/health_pb.js';
@@ -203,15 +202,15 @@ describe('one pipeline', () => {
     expect(answer).toMatchObject({ status: 200, body: JSON.stringify({ key: KEY.toString('base64') }) });
     const bad = await raw(listenerOf('tcp'), ...post(GET_KEY_PATH, '{"name":7}', 'Content-Type: application/json'));
     expect(bad.status).toBe(400);
-    expect(JSON.parse(bad.body)).toMatchObject({
-      code: 'invalid_argument',
-      details: [{ type: 'dstack.errors.v1.ErrorDetail', debug: { code: 'INVALID_ARGUMENT' } }],
-    });
+    expect(JSON.parse(bad.body)).toMatchObject({ code: 'invalid_argument' });
     const notUtf8 = await raw(
       listenerOf('tcp'),
       ...post(GET_KEY_PATH, Buffer.from([0x22, 0xff, 0x22]), 'Content-Type: application/json'),
     );
-    expect(JSON.parse(notUtf8.body)).toMatchObject({ code: 'invalid_argument' });
+    expect(JSON.parse(notUtf8.body)).toMatchObject({
+      code: 'invalid_argument',
+      details: [{ type: 'dstack.errors.v1.ErrorDetail', debug: { code: 'INVALID_ARGUMENT' } }],
+    });
     const truncated = await raw(
       listenerOf('tcp'),
       ...post(GET_KEY_PATH, Buffer.from([0x0a, 0x05, 0x61]), 'Content-Type: application/proto'),
@@ -219,20 +218,15 @@ describe('one pipeline', () => {
     expect(JSON.parse(truncated.body)).toMatchObject({ code: 'invalid_argument' });
   });
 
-  it.each([
-    ['', true],
-    [';charset=utf-8', false],
-  ])('every answer has the common headers, by whomever it is written (%#)', async (suffix, isOwn) => {
-    const own = vi.spyOn(ConnectUnary.prototype, 'serve');
-    const charset = await raw(
+  it('every answer has the common headers', async () => {
+    const answer = await raw(
       listenerOf('unix'),
-      ...post(GET_KEY_PATH, '{}', `Content-Type: application/json${suffix}`, 'Connect-Timeout-Ms: 1000'),
+      ...post(GET_KEY_PATH, '{}', 'Content-Type: application/json', 'Connect-Timeout-Ms: 1000'),
     );
-    expect(own).toHaveLastReturnedWith(isOwn);
-    expect(charset.status).toBe(200);
-    expect(charset.headers).toMatchObject({
+    expect(answer.status).toBe(200);
+    expect(answer.headers).toMatchObject({
       'x-content-type-options': 'nosniff',
-      'content-length': String(charset.body.length),
+      'content-length': String(answer.body.length),
     });
   });
 

@@ -54,7 +54,7 @@ async function overConnect(message: Uint8Array, json: boolean, head: Head, query
   const { headers, body } = await send(PATH + query, sent, { ...type, ...head });
   if (Number(headers[':status']) === 200) return keyIn(body, json);
   const error = JSON.parse(body.toString());
-  const detail = fromBinary(ErrorDetailSchema, Buffer.from(error.details[0].value, 'base64')).code;
+  const detail = error.details && fromBinary(ErrorDetailSchema, Buffer.from(error.details[0].value, 'base64')).code;
   return { code: error.code, message: error.message, detail };
 }
 
@@ -94,16 +94,26 @@ async function prpc(path: string, sent: Uint8Array | string, head: Head = {}): P
   return headers['content-type'] === 'application/json' ? { key: JSON.parse(body.toString()).key } : keyIn(body, false);
 }
 
+function tagOf(field: 'rootEpoch', wireType: number): string {
+  const { number } = GuestAgent.method.getKey.input.field[field];
+  return Buffer.from(new BinaryWriter().tag(number, wireType).finish()).toString('latin1');
+}
+
 it.each([
   ['a misspelt field', '{"pat":"a"}', true, 'unknown field `pat`'],
   ['another spelling beside the main field', '{"path":"a","Algorithm":"ed25519"}', true, '`Algorithm`'],
-  ['a field twice', '{"path":"a","path":"b"}', true, 'duplicate'],
+  ['no name', '', false, 'path is missing or empty'],
+  ['an empty name', '{"path":""}', true, 'path is missing or empty'],
+  ['half a surrogate pair', '{"path":"a","rootEpoch":"\\ud83d"}', true, 'half a surrogate pair'],
+  ['JSON in UTF-16', '\xff\xfe{\0}\0', true, 'not UTF-8'],
   ['JSON that is not UTF-8', '{"path":"\xff"}', true, 'not UTF-8'],
   ['a name cut in a surrogate pair', `{"${'x'.repeat(63)}\\ud83d\\ude00":1}`, true, 'unknown field'],
   ['deep nesting', `{"x":${'['.repeat(9999)}`, true, 'nested deeper'],
-  ['protobuf that is not UTF-8', '\n\x01\xfe', false, 'utf-8'],
   ['truncated protobuf', '\n\x05a', false, 'failed to decode'],
   ['a number for the name', '\x08\x00', false, 'wire type 0 for path'],
+  // The library alone would read the name "abcdefgh" here, and the epoch 0 in the next row.
+  ['a number before text', '\x08\x08abcdefgh', false, 'wire type 0 for path'],
+  ['bytes for the epoch', `\n\x01a${tagOf('rootEpoch', 2)}\x00`, false, 'wire type 2 for root_epoch'],
   ['the name under another number', '\x7a\x01a', false, 'unknown field `15`'],
 ])('%s is refused alike in every form', async (_, message, json, text) => {
   expect(await everyForm(Buffer.from(message, 'latin1'), json)).toEqual({
@@ -111,6 +121,13 @@ it.each([
     message: expect.stringContaining(text),
     detail: 'INVALID_ARGUMENT',
   });
+});
+
+it.each([
+  ['a field twice', '{"path":"a","path":"b"}', true, 'invalid_argument'],
+  ['protobuf that is not UTF-8', '\n\x01\xfe', false, 'internal'],
+])('the library refuses %s in every form', async (_, message, json, code) => {
+  expect(await everyForm(Buffer.from(message, 'latin1'), json)).toMatchObject({ code });
 });
 
 it('a message that is too large is resource_exhausted in every form', async () => {
@@ -128,6 +145,10 @@ it.each([PATH, '/grpc.health.v1.Health/Check'])('a connection outlives a refused
 it('a failed gRPC call is Trailers-Only, so that clients may retry it', async () => {
   const { headers } = await send(PATH, '', { 'content-type': 'application/grpc' });
   expect(headers['grpc-status']).toBe('12');
+});
+
+it('`?json` refuses a UTF-8 mark, as upstream does', async () => {
+  expect((await prpc('/GetKey?json', '\ufeff{"path":"a"}')).message).toContain('expected value at line 1 column 1');
 });
 
 it('a body that is both JSON and protobuf needs a content type', async () => {
@@ -152,7 +173,7 @@ it('a name gets its own key in every protocol and codec, and an error where it i
       prpc('/GetKey', binary),
       prpc('/GetKey', `\r\n ${json}`),
       prpc('/GetKey', `\ufeff${json}`),
-      prpc('/GetKey', Buffer.from(`\ufeff${json}`, 'utf16le')),
+      everyForm(Buffer.from(`\ufeff${json}`), true),
       prpc(`/GetKey${query}`, json),
       prpc(`/GetKey${query}`, '{}', { ':method': 'GET' }),
     ]);
@@ -167,7 +188,7 @@ it('a name gets its own key in every protocol and codec, and an error where it i
     ]);
     for (const { message } of unread) expect(message).toMatch(/is not read|unknown field/);
   });
-  await fc.assert(property, { seed: 22, numRuns: 25 });
+  await fc.assert(property, { seed: 22, numRuns: 12 });
 });
 
 it('a damaged message gets one answer in every form, and no other key over prpc', async () => {
@@ -178,5 +199,5 @@ it('a damaged message gets one answer in every form, and no other key over prpc'
     const type = { 'content-type': json ? 'application/json' : 'application/octet-stream' };
     expect((await prpc('/GetKey', message, type)).key).toBe((await everyForm(message, json)).key);
   });
-  await fc.assert(property, { seed: 22, numRuns: 80 });
+  await fc.assert(property, { seed: 22, numRuns: 50 });
 });

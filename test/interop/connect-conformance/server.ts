@@ -13,24 +13,19 @@ import {
   ConformanceService,
 } from '../../../build/connect-conformance/connectrpc/conformance/v1/service_pb.js';
 import { ANONYMOUS } from '../../../dist/src/http/access.js';
-import type { Call } from '../../../dist/src/http/call.js';
-import { clientTimeout } from '../../../dist/src/http/connect/timeout.js';
 import { listenTcp } from '../../../dist/src/http/listen/tcp.js';
 import { listenTls } from '../../../dist/src/http/listen/tls.js';
 import { bindMethod, procedureName } from '../../../dist/src/http/method.js';
 import { createRequestHandler } from '../../../dist/src/http/request-handler.js';
-import { dictatedError } from './errors.ts';
-import { addMetadata, requestHeaders } from './metadata.ts';
+import { contextOf, dictatedError } from './dictated.ts';
 
 const { unary } = ConformanceService.method;
 
 const binding = bindMethod(unary, (message, call) => {
-  const { response: http, connection } = call as Call;
-  // A dictated `unavailable` is no outage. The GOAWAY after one would fail the suite's raw requests, which cannot retry.
-  connection.dismiss = () => undefined;
-  const hasDeadline = clientTimeout(http.req, call.door) !== null;
+  const context = contextOf(call);
+  const hasDeadline = context.timeoutMs() !== undefined;
   const requestInfo = create(RequestInfoSchema, {
-    requestHeaders: requestHeaders(http.req),
+    requestHeaders: [...context.requestHeader].map(([name, value]) => ({ name, value: [value] })),
     requests: [anyPack(unary.input, message)],
     ...(hasDeadline ? { timeoutMs: BigInt(Math.floor(call.waitMs)) } : {}),
   });
@@ -40,7 +35,8 @@ const binding = bindMethod(unary, (message, call) => {
     responseTrailers = [],
     responseDelayMs = 0,
   } = message.responseDefinition ?? {};
-  addMetadata(http, call.door, responseHeaders, responseTrailers);
+  for (const { name, value } of responseHeaders) for (const text of value) context.responseHeader.append(name, text);
+  for (const { name, value } of responseTrailers) for (const text of value) context.responseTrailer.append(name, text);
   const answer = () => {
     if (response?.case === 'error') throw dictatedError(response.value, anyPack(RequestInfoSchema, requestInfo));
     return { payload: { data: response?.value, requestInfo } };

@@ -1,0 +1,31 @@
+import type { Exchange, ProtocolHandler } from '../exchange.js';
+import { procedureName } from '../method.js';
+import type { ConnectOptions } from './adapter.js';
+import { OWN_PROCEDURES } from './own-procedures.js';
+import { refuseUnavailable } from './refusals.js';
+
+/** For services that must not stop for a tenth of a second at the first request that needs the Connect library. */
+export async function loadConnectLibrary(): Promise<void> {
+  await import('./adapter.js');
+}
+
+/**
+ * Connect, gRPC and gRPC-Web. The library is loaded for the first such request: most guest agents never get any, and it
+ * takes a good part of the memory of an idle process.
+ */
+export function connectHandler(options: ConnectOptions): ProtocolHandler {
+  const procedures = [...options.bindings, ...options.streams].map(({ method }) => procedureName(method));
+  const paths = new Set([...procedures, ...OWN_PROCEDURES].map((name) => `/${name}`));
+  let serve: ((exchange: Exchange) => void) | null = null;
+  return (exchange) => {
+    if (!paths.has(exchange.target.path)) return false;
+    if (serve !== null) serve(exchange);
+    else {
+      // Loading can fail, as when no more files can be opened. The next request then tries again.
+      import('./adapter.js')
+        .then(({ connectAdapter }) => (serve ??= connectAdapter(options))(exchange))
+        .catch(() => refuseUnavailable(options.responder, exchange, 'the server could not load its code'));
+    }
+    return true;
+  };
+}
