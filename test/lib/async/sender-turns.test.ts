@@ -4,7 +4,7 @@ import { senderTurns } from '../../../src/lib/async/sender-turns.js';
 beforeEach(() => void vi.useFakeTimers({ toFake: ['setTimeout', 'setImmediate'] }));
 afterEach(() => void vi.useRealTimers());
 
-test('senders take turns, and everything else has seven times as long after each piece as it took', () => {
+test('senders take turns, and everything else has seven times as long after each piece as it took', async () => {
   const clock = { ms: 0 };
   const inTurn = senderTurns(7, () => clock.ms);
   const done: string[] = [];
@@ -16,29 +16,41 @@ test('senders take turns, and everything else has seven times as long after each
   };
   for (const sender of ['greedy', 'greedy', 'greedy', 'modest']) piece(sender);
   expect(done).toEqual([]);
-  vi.advanceTimersByTime(0);
+  await vi.advanceTimersByTimeAsync(0);
   expect(done).toEqual(['greedy']);
-  vi.advanceTimersByTime(69);
+  await vi.advanceTimersByTimeAsync(69);
   expect(done).toEqual(['greedy']);
-  vi.advanceTimersByTime(1);
+  await vi.advanceTimersByTimeAsync(1);
   expect(done).toEqual(['greedy', 'modest']);
-  vi.advanceTimersByTime(140);
+  await vi.advanceTimersByTimeAsync(140);
   expect(done).toEqual(['greedy', 'modest', 'greedy', 'greedy']);
 });
 
-test('what comes alone is done at once, but not before the rest after the last piece is over', () => {
+test('what comes alone is done at once, but not before the rest after the last piece is over', async () => {
   const clock = { ms: 0 };
   const inTurn = senderTurns(7, () => clock.ms);
   const work = vi.fn(() => void (clock.ms += 10));
   inTurn('a', work);
-  vi.advanceTimersByTime(0);
+  await vi.advanceTimersByTimeAsync(0);
   inTurn('a', work);
-  vi.advanceTimersByTime(0);
+  await vi.advanceTimersByTimeAsync(0);
   expect(work).toHaveBeenCalledTimes(1);
-  vi.advanceTimersByTime(140);
+  await vi.advanceTimersByTimeAsync(140);
   inTurn('a', work);
-  vi.advanceTimersByTime(0);
+  await vi.advanceTimersByTimeAsync(0);
   expect(work).toHaveBeenCalledTimes(3);
+});
+
+test('the promise jobs that a piece begins count as its time', async () => {
+  const clock = { ms: 0 };
+  const inTurn = senderTurns(7, () => clock.ms);
+  const work = vi.fn(() => void Promise.resolve().then(() => Promise.resolve()).then(() => (clock.ms += 10)));
+  inTurn('a', work);
+  inTurn('a', work);
+  await vi.advanceTimersByTimeAsync(69);
+  expect(work).toHaveBeenCalledTimes(1);
+  await vi.advanceTimersByTimeAsync(1);
+  expect(work).toHaveBeenCalledTimes(2);
 });
 
 test('work that throws all the same takes their turn from no others', () => {
