@@ -1,3 +1,4 @@
+import { isUtf8 } from 'node:buffer';
 import { type DescField, type DescMessage, fromBinary, type MessageShape, ScalarType } from '@bufbuild/protobuf';
 import { BinaryReader, WireType } from '@bufbuild/protobuf/wire';
 import { invalidArgument, ServiceError } from '../lib/errors/service-error.js';
@@ -39,7 +40,7 @@ function decoding<T>(read: () => T): T {
 
 /**
  * The library ignores the wire type of a known field, so the number 0 from a client with another schema would be the
- * empty name. Returns the unknown field numbers.
+ * empty name. Connect would report malformed text as an internal error. Returns the unknown field numbers.
  */
 function checkTags(desc: DescMessage, body: Uint8Array): number[] {
   const unknown: number[] = [];
@@ -49,7 +50,8 @@ function checkTags(desc: DescMessage, body: Uint8Array): number[] {
     if (field === undefined) unknown.push(number);
     else if (type !== wireTypeOf(field) && !(field.fieldKind === 'list' && type === WireType.LengthDelimited))
       throw new TypeError(`invalid wire type ${type} for ${field.name}`);
-    reader.skip(type, number);
+    if (field?.scalar !== ScalarType.STRING || field.fieldKind === 'map') reader.skip(type, number);
+    else if (!isUtf8(reader.bytes())) throw new TypeError(`${field.name} is not UTF-8`);
   }
   return unknown;
 }

@@ -58,7 +58,9 @@ export function createRequestHandler(options: HandlerOptions): RequestHandler {
     const { callMs, concurrentCalls, peerShare } = limits;
     const streamShares = new Shares(concurrentCalls, peerShare);
     options.watchShares?.('streams', streamShares);
-    protocols.push(connectHandler({ pipeline, responder, bodies, callMs, bindings, streams, streamShares, access, serving }));
+    protocols.push(
+      connectHandler({ pipeline, responder, bodies, callMs, bindings, streams, streamShares, access, serving }),
+    );
   }
   const dispatch = (exchange: Exchange): void => {
     try {

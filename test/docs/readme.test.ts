@@ -22,3 +22,10 @@ it("the README's lines of the proto are the agent's", () => {
   expect(lines).toContain('service GuestAgent {');
   expect(proto.split('\n')).toEqual(expect.arrayContaining(lines));
 });
+
+it("the README's handler is the agent's", () => {
+  const source = readFileSync(join(checkout, 'src/guest-agent/handlers/guest-agent.ts'), 'utf8');
+  const shown = blocksOf('README.md').find(({ language }) => language === 'ts');
+  expect(shown?.text).toMatch(/^sign: /);
+  expect(source.replaceAll('\n  ', '\n')).toContain(shown?.text);
+});

@@ -110,5 +110,6 @@ function addServices(router: ConnectRouter, { bindings, streams, access, serving
     implement(method, (message, context) => currentCall().stream(context, (stream) => handler(message, stream)));
   // Each method's own limit has been applied before the library reads.
   const readMaxBytes = Math.max(1, bodies.size, ...bindings.map(({ options }) => options.maxBody ?? 0));
-  for (const [service, methods] of services) router.service(service, methods as ServiceImpl<DescService>, { ...optionsFor(service), readMaxBytes });
+  for (const [service, methods] of services)
+    router.service(service, methods as ServiceImpl<DescService>, { ...optionsFor(service), readMaxBytes });
 }

@@ -24,6 +24,7 @@ export function checkJson(input: DescMessage, text: string, unread?: UnreadData)
 
 /** Text that was UTF-8 can have one only as an escape. */
 function hasLoneSurrogate(text: string): boolean {
-  for (const [, half] of text.matchAll(/\\(?:ud[89ab]..\\ud[c-f]..|(ud[89a-f])|.)/gi)) if (half !== undefined) return true;
+  for (const [, half] of text.matchAll(/\\(?:ud[89ab]..\\ud[c-f]..|(ud[89a-f])|.)/gi))
+    if (half !== undefined) return true;
   return false;
 }

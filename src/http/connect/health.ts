@@ -70,7 +70,11 @@ class HealthWatch {
  * gRPC health (https://github.com/grpc/grpc/blob/master/doc/health-checking.md): the process as a whole under the empty
  * name, and each of its services; all of them are up, or none.
  */
-export function healthService(services: readonly DescService[], serving: () => boolean | Promise<boolean>, call: () => ConnectCall): ServiceImpl<typeof Health> {
+export function healthService(
+  services: readonly DescService[],
+  serving: () => boolean | Promise<boolean>,
+  call: () => ConnectCall,
+): ServiceImpl<typeof Health> {
   const names = ['', ...services.map((service) => service.typeName)];
   const answer = async (): Promise<{ readonly status: Status }> => ({
     status: (await serving()) ? Status.SERVING : Status.NOT_SERVING,

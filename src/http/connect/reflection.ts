@@ -18,7 +18,13 @@ type Outcome = NonNullable<Answer['messageResponse']>;
  * gRPC server reflection (https://github.com/grpc/grpc/blob/master/doc/server-reflection.md): v1, and the v1alpha that
  * older tools use; only the package name differs. It reveals the schema, which is public, and nothing else.
  */
-export function reflectionServices(services: readonly DescService[], call: () => ConnectCall): { readonly v1: ServiceImpl<typeof ServerReflection>; readonly v1alpha: ServiceImpl<typeof v1alpha.ServerReflection> } {
+export function reflectionServices(
+  services: readonly DescService[],
+  call: () => ConnectCall,
+): {
+  readonly v1: ServiceImpl<typeof ServerReflection>;
+  readonly v1alpha: ServiceImpl<typeof v1alpha.ServerReflection>;
+} {
   const index = new SchemaIndex(
     [...services, ServerReflection, v1alpha.ServerReflection],
     // No method has it as an answer, but every error carries one.

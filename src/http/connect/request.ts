@@ -147,7 +147,7 @@ export class AdapterRequest extends EventEmitter {
     return this.rpc.call.door !== 'connect' || this.rpc.method.methodKind !== 'unary';
   }
 
-  /** A compressed message is checked once it has been inflated, and the library refuses an incomplete envelope. */
+  /** A compressed message is checked once it has been inflated. */
   #checkBody(body: Uint8Array): void {
     if (!this.#hasEnvelope) {
       if ((this.headers['content-encoding'] ?? 'identity') === 'identity') this.#checkBinary(body);
@@ -158,7 +158,8 @@ export class AdapterRequest extends EventEmitter {
     const end = ENVELOPE_BYTES + envelope.getUint32(1);
     // The library would split the whole body, which can hold millions of empty messages. NOT_FOUND is UNIMPLEMENTED.
     if (body.length > end) throw new ServiceError('NOT_FOUND', 'protocol error: received extra input message');
-    if (body.length === end && (envelope.getUint8(0) & 1) === 0) this.#checkBinary(body.subarray(ENVELOPE_BYTES));
+    if (body.length < end) throw invalidArgument('protocol error: incomplete envelope');
+    if ((envelope.getUint8(0) & 1) === 0) this.#checkBinary(body.subarray(ENVELOPE_BYTES));
   }
 
   #checkBinary(message: Uint8Array): void {

@@ -11,7 +11,10 @@ import type { AccessTable } from '../access.js';
 import { procedureName } from '../method.js';
 
 /** The services of a listener with those methods that anybody may call there. */
-export function servedServices(bindings: readonly { readonly method: DescMethod }[], access: AccessTable): DescService[] {
+export function servedServices(
+  bindings: readonly { readonly method: DescMethod }[],
+  access: AccessTable,
+): DescService[] {
   const methods = bindings.map(({ method }) => method);
   const served = new Set(methods.filter((method) => access.get(procedureName(method))?.kind !== 'closed'));
   return [...new Set([...served].map(({ parent }) => parent))].map((service) => servedService(service, served));

@@ -1,4 +1,4 @@
-// Errors as grpc-js sees them. 
+// Errors as grpc-js sees them.
 import { readFileSync } from 'node:fs';
 import { gzipSync } from 'node:zlib';
 import { Client, compressionAlgorithms, credentials, Metadata, status, type StatusObject } from '@grpc/grpc-js';
@@ -126,7 +126,7 @@ describe('a call in gRPC-Web', () => {
     [
       'too many requests in progress',
       status.RESOURCE_EXHAUSTED,
-      envelope(gzipSync(Buffer.alloc(30 * KIB))).with(0, 1),
+      envelope(gzipSync(Buffer.alloc(50 * KIB))).with(0, 1),
       [GZIP],
     ],
   ])('is refused with "%s"', async (text, code, body, headers) => {
@@ -136,18 +136,24 @@ describe('a call in gRPC-Web', () => {
   });
 
   it.each([30, 256])('is refused when its answer of %i KiB has no room', async (size) => {
-    const answer = (kib: number) => sent(handlerOf(peerHas(kib), () => Buffer.alloc(size * KIB)), GET_KEY_PATH, EMPTY);
+    const answer = (kib: number) =>
+      sent(
+        handlerOf(peerHas(kib), () => Buffer.alloc(size * KIB)),
+        GET_KEY_PATH,
+        EMPTY,
+      );
     expect(await answer(1024)).toContain('grpc-status: 0');
     expect(await answer(24)).toMatch(/^HTTP\/1.1 429 .*too many answers are unread/s);
   });
 
   it('is broken off when a message of its stream has no room', async () => {
     const stream = bindStream(SpiffeWorkloadAPI.method.fetchX509SVID, async function* () {
-      yield { crl: [Buffer.alloc(30 * KIB)] };
+      yield { svids: [{ x509Svid: Buffer.alloc(30 * KIB) }] };
     });
     const procedure = 'SpiffeWorkloadAPI/FetchX509SVID';
     const access = new Map([[procedure, ANONYMOUS]]);
-    const answer = (kib: number) => sent(handlerOf({ ...peerHas(kib), streams: [stream], access }), `/${procedure}`, EMPTY);
+    const answer = (kib: number) =>
+      sent(handlerOf({ ...peerHas(kib), streams: [stream], access }), `/${procedure}`, EMPTY);
     expect(await answer(80)).toContain('grpc-status: 0');
     expect(await answer(24)).toBe('');
   });

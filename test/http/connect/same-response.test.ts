@@ -109,6 +109,7 @@ it.each([
   ['JSON that is not UTF-8', '{"path":"\xff"}', true, 'not UTF-8'],
   ['a name cut in a surrogate pair', `{"${'x'.repeat(63)}\\ud83d\\ude00":1}`, true, 'unknown field'],
   ['deep nesting', `{"x":${'['.repeat(9999)}`, true, 'nested deeper'],
+  ['protobuf that is not UTF-8', '\n\x01\xfe', false, 'path is not UTF-8'],
   ['truncated protobuf', '\n\x05a', false, 'failed to decode'],
   ['a number for the name', '\x08\x00', false, 'wire type 0 for path'],
   // The library alone would read the name "abcdefgh" here, and the epoch 0 in the next row.
@@ -123,11 +124,9 @@ it.each([
   });
 });
 
-it.each([
-  ['a field twice', '{"path":"a","path":"b"}', true, 'invalid_argument'],
-  ['protobuf that is not UTF-8', '\n\x01\xfe', false, 'internal'],
-])('the library refuses %s in every form', async (_, message, json, code) => {
-  expect(await everyForm(Buffer.from(message, 'latin1'), json)).toMatchObject({ code });
+it('the library refuses a field that is sent twice', async () => {
+  const answer = await everyForm(Buffer.from('{"path":"a","path":"b"}'), true);
+  expect(answer).toMatchObject({ code: 'invalid_argument', message: expect.stringContaining('duplicate') });
 });
 
 it('a message that is too large is resource_exhausted in every form', async () => {

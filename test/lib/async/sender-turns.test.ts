@@ -44,7 +44,12 @@ test('what comes alone is done at once, but not before the rest after the last p
 test('the promise jobs that a piece begins count as its time', async () => {
   const clock = { ms: 0 };
   const inTurn = senderTurns(7, () => clock.ms);
-  const work = vi.fn(() => void Promise.resolve().then(() => Promise.resolve()).then(() => (clock.ms += 10)));
+  const work = vi.fn(
+    () =>
+      void Promise.resolve()
+        .then(() => Promise.resolve())
+        .then(() => (clock.ms += 10)),
+  );
   inTurn('a', work);
   inTurn('a', work);
   await vi.advanceTimersByTimeAsync(69);
