@@ -172,10 +172,6 @@ const PARTS: Readonly<Record<string, readonly Row[]>> = {
       text: 'No replica knows of a backup of the newest root. Or the last one in `backups/` is damaged, is for other holders, or lacks that root or the epochs of the policy.',
     },
     {
-      codes: ['BACKUP_NEEDS_UPGRADE'],
-      text: 'The newest root has no backup, and every replica is too old to make one.',
-    },
-    {
       codes: ['CONTROL_NOT_SAVED'],
       text: "The last backup lacks a machine's files, so it cannot fully [replace a lost workstation](docs/guides/disaster-recovery.md#the-workstation-is-lost).",
     },

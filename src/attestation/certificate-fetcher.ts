@@ -1,4 +1,4 @@
-import { CollateralError } from '../lib/errors/collateral-error.js';
+import { NoLookups } from '../lib/errors/collateral-error.js';
 import { VerificationError } from '../lib/errors/verification-error.js';
 
 /**
@@ -58,14 +58,14 @@ export const DEFAULT_AMD_KDS_URL = 'https://kdsintf.amd.com/vcek/v1';
 /** Where Google's certificate authority service publishes the certificates and revocation lists of vTPM keys. */
 export const DEFAULT_CERTIFICATE_HOSTS: readonly string[] = ['*.storage.googleapis.com'];
 
-/** `dstack doctor` of every release knows these words. */
-const NO_LOOKUPS = 'certificates and revocation lists of the evidence cannot be looked up here';
-
 /** Finds nothing: evidence that needs certificates from elsewhere is refused as unavailable. */
 export const NO_CERTIFICATES: CertificateFetcher = {
   allows: () => true,
   fetch: async () => {
-    throw new CollateralError('COLLATERAL_UNAVAILABLE', NO_LOOKUPS);
+    throw new NoLookups(
+      'COLLATERAL_UNAVAILABLE',
+      'certificates and revocation lists of the evidence cannot be looked up here',
+    );
   },
 };
 

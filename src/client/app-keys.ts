@@ -87,9 +87,6 @@ export function formatAppKeys(keys: AppKeys): string {
     gateway_app_id: keys.gatewayAppId,
     ca_cert: keys.caCert,
     key_provider: providerJson(keys),
-    // Version 0.1 reads the epochs here, and would otherwise label these keys as epoch 0.
-    root_epoch: keys.rootEpoch || undefined,
-    app_epoch: keys.appEpoch || undefined,
     declared_keys: keys.declaredKeys && { names: keys.declaredKeys },
   });
 }
@@ -112,7 +109,7 @@ export function declaredKeysOf(fields: ResponseOf<'GetAppKey'>): Pick<AppKeys, '
   return declared === null ? {} : { declaredKeys: declared.strings('names', 65_536) };
 }
 
-/** Upstream dstack stores the epochs in `key_provider.Kms`; version 0.1 stored them at the top level. */
+/** The epochs are in `key_provider.Kms`. Some keys files have them at the top level too, or only there. */
 function storedEpochs(file: JsonFields): Pick<AppKeys, 'rootEpoch' | 'appEpoch' | 'epochsUnknown'> {
   const kms = file.object('key_provider').optionalObject('Kms');
   if (kms === null) return epochsOf(file);

@@ -17,15 +17,12 @@ import { ConfigError } from '../lib/errors/config-error.js';
 import { readOrThrow } from '../lib/errors/format-error.js';
 import type { DstackKmsOptions } from './options.js';
 
-/** Released programs may pass any of these, and each counts as what it says. */
-const UNAMBIGUOUS: ReadonlySet<unknown> = new Set([true, 'true', 1, '1', false, 0, '', null, undefined]);
-
 export const invalid = (message: string): ConfigError => new ConfigError('CONFIG_INVALID', message);
 
 /** The text "false" of an environment variable would count as true. @throws ConfigError */
 export function readFlag(name: string, value: unknown): boolean {
-  if (!UNAMBIGUOUS.has(value)) throw invalid(`${name} is neither true nor false`);
-  return Boolean(value);
+  if (value !== undefined && typeof value !== 'boolean') throw invalid(`${name} is neither true nor false`);
+  return value === true;
 }
 
 /** Whatever relaxes a check is `literal`: no misspelling turns it on. */
@@ -103,22 +100,11 @@ export function readProofKey({ proofKey, proofEpochs }: DstackKmsOptions): Proof
 }
 
 function appraisalOf({ measurements, insecureAllowDebug, ...tcb }: Partial<AppraisalPolicy>): Partial<AppraisalPolicy> {
-  const fields = Object.entries(tcb).map(([name, value]) => [name, asReleased(name, value)]);
   return {
-    ...readOrThrow(() => readTcbPolicy(Object.fromEntries(fields)), invalid),
+    ...readOrThrow(() => readTcbPolicy(tcb), invalid),
     ...(measurements === undefined ? {} : { measurements }),
     insecureAllowDebug: readFlag('tcb.insecureAllowDebug', insecureAllowDebug),
   };
-}
-
-/** Released programs may pass these values of another type, as for a variable that is not set. None relaxes a check. */
-function asReleased(name: string, value: unknown): unknown {
-  if (value === null || value === false || value === '') return undefined;
-  if (name === 'acceptedTcbStatuses' && value === 'UpToDate') return undefined;
-  if (name === 'tcbGraceSeconds' && (value === '0' || (typeof value === 'number' && !(value > 0)))) return undefined;
-  return name === 'minimumTcbEvaluationNumber' && typeof value === 'string' && /^\d+$/.test(value)
-    ? Number(value)
-    : value;
 }
 
 /** @throws ConfigError */

@@ -15,7 +15,7 @@ export interface KeyWithEpochs {
 }
 
 /**
- * The epochs of a response. An older KMS ignores those of the request (notes/epochs.md section 15).
+ * The epochs of a response. Upstream's older KMS ignores those of the request (notes/epochs.md section 15).
  * @throws KmsClientError KMS_ANSWER_INVALID unless they are the wanted ones
  */
 export function checkEpochs(response: WithEpochs, wanted: EpochOptions): Omit<KeyWithEpochs, 'key'> {

@@ -21,7 +21,7 @@ import type { KmsAppKeys } from './provision.js';
 
 export interface KmsResponse<Read> {
   readonly fields: Read;
-  /** As the certificate of the connection lists them; null for upstream's KMS, and ours before 0.5. */
+  /** As the certificate of the connection lists them; null for upstream's KMS. */
   readonly roots: readonly ListedRoot[] | null;
 }
 

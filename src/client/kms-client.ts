@@ -177,7 +177,7 @@ export function createKmsClient(options: KmsClientOptions): KmsClient {
     const keys = readAppKeyResponse(fields);
     const epoch = keys.rootEpoch ?? 0;
     const signer = roots === null ? await options.rootSigner?.(epoch) : roots[epoch]?.signer;
-    // An older KMS may be unable to prove a session. A list lacks only a root that is newer than the connection.
+    // Upstream's KMS cannot prove a session. A list lacks only a root that is newer than the connection.
     if (signer === undefined) return roots === null;
     return areSignedKeys(keys, { ...roots?.[epoch], signer }, (await clientCertificate.get()).own, vmConfig);
   }

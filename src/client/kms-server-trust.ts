@@ -74,19 +74,6 @@ export async function checkAttestedKms(
 }
 
 /**
- * As `checkKmsServer`, for a peer, whose certificate need not name its address. Only `root` can have left the evidence out.
- * @param root SubjectPublicKeyInfo of the CA that must have signed the certificate
- */
-export async function checkReplica(
-  der: Uint8Array,
-  root: Uint8Array,
-  policy: Omit<KmsServerPolicy, 'insecureAllowUnattestedKms'>,
-): Promise<VerifiedAttestation | null> {
-  if (!isSignedBy(parseCertificate(der), importSpki(root))) throw notTrusted('the peer is not a KMS of this root');
-  return checkKmsServer(der, { ...policy, insecureAllowUnattestedKms: true });
-}
-
-/**
  * The SubjectPublicKeyInfo (DER) of a root CA in PEM, which must equal `pin` unless that is null.
  * @throws KmsClientError KMS_NOT_TRUSTED, KMS_ANSWER_INVALID for a root that is no certificate
  */

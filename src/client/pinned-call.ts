@@ -19,7 +19,7 @@ export interface PinnedCall {
 
 /**
  * The pin names the root CA, and public keys are signed by the secp256k1 root. So that one must be listed in a
- * certificate of the KMS under the pinned CA. Where that lists none, as before 0.5, only the TLS key vouches for it.
+ * certificate of the KMS under the pinned CA. Where that lists none, as upstream's does, only the TLS key vouches for it.
  * @param pin SubjectPublicKeyInfo of the root CA
  * @param mayBeRetired true to accept a root that applications stay on
  * @param known as for `checkSealingKey`

@@ -4,7 +4,6 @@ import { BodyTooLarge } from '../http/client/bounded-body.js';
 import { readPrpcResponse } from '../http/client/prpc-response.js';
 import { requestOver, type UnpooledResponse } from '../http/client/unpooled.js';
 import { traceHeaders } from '../lib/log/trace.js';
-import { saysUnboundSession } from './released-sentences.js';
 
 /** Bytes. Certificate chains with evidence are the largest responses. */
 const MAX_RESPONSE_BYTES = 4 * 1024 * 1024;
@@ -46,7 +45,7 @@ export async function prpcCall(call: PrpcCall): Promise<Readonly<Record<string, 
     }
     if (error !== null) {
       const text = `Request failed with status=${status}, error=${error.slice(0, MAX_ERROR_TEXT)}`;
-      const isUnbound = fields?.['reason'] === 'SESSION_NOT_BOUND' || saysUnboundSession(error);
+      const isUnbound = fields?.['reason'] === 'SESSION_NOT_BOUND';
       throw new (isUnbound ? BindingDemanded : KmsClientError)('KMS_REFUSED', text, { kmsCode: code });
     }
     if (status === 401)

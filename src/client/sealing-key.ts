@@ -1,4 +1,3 @@
-import { setTimeout as delay } from 'node:timers/promises';
 import { allowChecksWithoutBinding } from '../lib/crypto/secp256k1-choice.js';
 import type { Recipient } from '../lib/crypto/sealed-env/cipher.js';
 import { recoverSecp256k1 } from '../lib/crypto/secp256k1.js';
@@ -24,8 +23,6 @@ type SealingResponse = Fields<SealedEnvPubKeyResponse & Pick<PublicKeyResponse, 
 /** notes/epochs.md section 13. */
 const MAX_AGE_SECONDS = 300;
 const MAX_SKEW_SECONDS = 60;
-/** For an unconfirmed key. The pauses outlast the KMS's question to a peer that hangs. */
-const RETRIES = { count: 32, pauseMs: 250 };
 
 const REFUSALS = [
   [
@@ -35,10 +32,6 @@ const REFUSALS = [
   [
     'superseded',
     'another replica has served a later app epoch than the policy of this one names: try again, and if this lasts, have the operator of the KMS run `dstack kms epochs`',
-  ],
-  [
-    'unconfirmed',
-    'the KMS has too many calls to ask its replicas of 0.4 or earlier whether this key has leaked: try again later, or upgrade those replicas',
   ],
 ] as const;
 const UNCOMPARED =
@@ -53,10 +46,7 @@ export async function fetchSealingKey(url: string, pin: Uint8Array, request: Sea
   await allowChecksWithoutBinding();
   const { signer, call } = await openPinnedCall(url, pin, true);
   const method = request.legacy ? 'GetAppEnvEncryptPubKey' : 'GetSealedEnvPubKey';
-  const ask = (): Promise<SealingResponse> => call(method, { app_id: hex(request.appId) }) as Promise<SealingResponse>;
-  let response = await ask();
-  for (let retry = 0; retry < RETRIES.count && response.has('unconfirmed'); retry++)
-    response = await delay(RETRIES.pauseMs).then(ask);
+  const response = (await call(method, { app_id: hex(request.appId) })) as SealingResponse;
   for (const [field, text] of REFUSALS) if (response.has(field)) throw new KmsClientError('KMS_NOT_TRUSTED', text);
   const key = verifySealingKey(response, signer, request);
   if (response.has('uncompared')) request.warn?.(`${UNCOMPARED} ${key.epochs?.appEpoch ?? 0}`);

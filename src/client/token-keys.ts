@@ -32,7 +32,7 @@ export async function fetchTokenKeys(url: string, pin: Uint8Array): Promise<Toke
     if (!(cause instanceof KmsClientError) || cause.code !== 'KMS_REFUSED') throw cause;
     // Upstream's KMS sends no code.
     if ((cause.kmsCode ?? 'NOT_FOUND') !== 'NOT_FOUND') throw cause;
-    throw new KmsClientError('KMS_REFUSED', `${url} is not the main port of a KMS of dstack-node 0.3 or later`, {
+    throw new KmsClientError('KMS_REFUSED', `${url} is not the main port of a KMS of dstack-node`, {
       cause,
     });
   });
@@ -46,8 +46,6 @@ export async function fetchTokenKeys(url: string, pin: Uint8Array): Promise<Toke
 }
 
 function verifyTokenKeys(bundle: ResponseOf<'GetIdentityBundle'>, signer: Uint8Array): TokenKeys {
-  if (!bundle.has('token_issuer'))
-    throw new KmsClientError('KMS_REFUSED', 'the KMS issues no tokens: they need dstack-node 0.3 or later');
   const published = bundle.optionalObject('token_issuer');
   if (published === null) throw new KmsClientError('KMS_REFUSED', NO_ISSUER);
   const issuer = published.string('url');

@@ -1,6 +1,6 @@
 import { AppraisalError } from '../lib/errors/appraisal-error.js';
 import { DstackError, joinMessages } from '../lib/errors/base.js';
-import type { CollateralCode } from '../lib/errors/collateral-error.js';
+import { type CollateralCode, NoLookups } from '../lib/errors/collateral-error.js';
 import { type EvidenceSourceCode, EvidenceSourceError } from '../lib/errors/evidence-source-error.js';
 import { type KmsClientCode, kmsCodeOf } from '../lib/errors/kms-client-error.js';
 import { ImageUnavailable, MalformedRules, type PolicyCode, PolicyError } from '../lib/errors/policy-error.js';
@@ -25,8 +25,8 @@ export interface WireError {
   readonly message: string;
   /** The code with which a KMS refused the agent that answers. */
   readonly kmsCode?: string | undefined;
-  /** Tells a client to bind its session, which `code` does not. */
-  readonly reason?: 'SESSION_NOT_BOUND' | undefined;
+  /** Names a cause that a client acts on, and that `code` does not tell. */
+  readonly reason?: 'SESSION_NOT_BOUND' | 'NO_LOOKUPS' | undefined;
   readonly connectCode: ConnectCode;
   /** Status over Connect and on plain URLs; the prpc door always answers 400. */
   readonly httpStatus: number;
@@ -81,9 +81,20 @@ export function toWireError(error: unknown, showCauses = false): WireError {
   const known = code ?? 'INTERNAL_ERROR';
   const status = WIRE[statusCode(error, known)];
   const kmsCode = showCauses ? kmsCodeOf(error) : undefined;
-  const reason = error instanceof AppraisalError && error.code === 'SESSION_NOT_BOUND' ? error.code : undefined;
+  const reason = reasonCode(error, showCauses);
   // A text that quotes part of a request can hold half a surrogate pair, which no header can carry.
   return { code: known, message: message.toWellFormed(), kmsCode, reason, ...status };
+}
+
+function reasonCode(error: unknown, showCauses: boolean): WireError['reason'] {
+  if (error instanceof AppraisalError && error.code === 'SESSION_NOT_BOUND') return error.code;
+  for (
+    let link = error, depth = 0;
+    showCauses && link instanceof Error && depth < MAX_LINKS;
+    link = link.cause, depth++
+  )
+    if (link instanceof NoLookups) return 'NO_LOOKUPS';
+  return undefined;
 }
 
 /** The code whose status is sent. Generated clients decide by the status alone whether to retry. */

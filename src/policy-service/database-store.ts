@@ -56,7 +56,7 @@ export class DatabaseStore implements PolicyStore {
   readonly #log: Log;
   readonly #now: () => number;
   #loaded: Loaded | null = null;
-  /** The last revision that has decided. A KMS of dstack-node 0.5 remembers none itself. */
+  /** The last revision that has decided. Upstream's KMS remembers none itself. */
   #served = NO_REVISION;
   /** The time of that revision's row. */
   #servedTime = new Date(0);

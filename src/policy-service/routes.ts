@@ -68,8 +68,6 @@ const leaksRequest = z.object({ page: z.int().min(0) });
 
 interface Troubles {
   readonly concerns?: readonly Concern[];
-  /** Of the service's own certificate, for a KMS of dstack-node 0.6. */
-  readonly certificateEnd?: string | undefined;
   readonly concernEnds?: Readonly<Record<string, string | undefined>>;
 }
 
@@ -82,7 +80,6 @@ export function policyRoutes(store: PolicyStore, endings: () => readonly EndingC
     if (ending.length === 0) return concerns.length === 0 ? {} : { concerns };
     return {
       concerns,
-      certificateEnd: ending.find(({ concern }) => concern.startsWith('certificate-'))?.end,
       concernEnds: Object.fromEntries(ending.map(({ concern, end }) => [concern, end])),
     };
   };
@@ -155,7 +152,7 @@ function questionIn(
   schema: z.ZodType<z.infer<typeof decisionRequest>> = decisionRequest,
 ): Question {
   const { operation, requestedRootEpoch: rootEpoch, ...info } = bodyOf(request, schema);
-  return { as, info, operation, rootEpoch, userAgent: String(request.call.header('user-agent')) };
+  return { as, info, operation, rootEpoch };
 }
 
 function bodyOf<T>({ body }: PlainRequest, schema: z.ZodType<T>): T {

@@ -13,7 +13,6 @@ export interface Question {
   readonly info: BootInfo;
   readonly operation: string | undefined;
   readonly rootEpoch: number | null | undefined;
-  readonly userAgent: string;
 }
 
 const MARKS_PER_PAGE = 1_000;
@@ -101,7 +100,7 @@ export class ServedFile {
     }
   }
 
-  /** For an older KMS (notes/epochs.md section 8). Without roots, this denial makes it turn to `bootAuth`. */
+  /** For upstream's KMS (notes/epochs.md section 8). Without roots, this denial makes it turn to `bootAuth`. */
   async authorize(question: Question): Promise<object> {
     const { allowed, reason } = await this.#forOlderKms(question);
     const roots = allowed === undefined ? await this.#policy.currentRoot() : allowed.epochs;
@@ -109,7 +108,7 @@ export class ServedFile {
     return {
       authorized: allowed !== undefined && !lacksRoots,
       rejectionReason: lacksRoots ? 'Root epoch not registered' : reason,
-      ...rulesOf(allowed),
+      gatewayAppId: allowed?.gatewayAppId ?? '',
       currentRootEpoch: roots?.rootEpoch ?? 0,
       currentRootEpochHash: roots?.rootEpochHash ?? NO_ROOTS,
       latestRootEpoch: roots?.latestRootEpoch ?? 0,
@@ -126,7 +125,7 @@ export class ServedFile {
     return {
       isAllowed: allowed !== undefined && !isRotated,
       reason: isRotated ? 'the KMS asks by bootAuth, and would ignore currentRootEpoch and currentAppEpoch' : reason,
-      ...rulesOf(allowed),
+      gatewayAppId: allowed?.gatewayAppId ?? '',
     };
   }
 
@@ -134,7 +133,9 @@ export class ServedFile {
     const [entry, { general }] = [this.#entryOf(question), this.#file.read()];
     const ignored = ignoredFields(question, general, entry);
     if (ignored.length > 0)
-      return { reason: `this KMS would ignore ${ignored.join(', ')} of the policy: it needs dstack-node 0.4 or later` };
+      return {
+        reason: `this KMS would ignore ${ignored.join(', ')} of the policy: it must be dstack-node, and use the calls below /file/`,
+      };
     try {
       return { allowed: await this.#authorize(question), reason: '' };
     } catch (error) {
@@ -154,49 +155,39 @@ export class ServedFile {
 
 const reasonOf = ({ code, message }: { readonly code: string; readonly message: string }) => ({ code, message });
 
-function rulesOf(allowed: Authorization | undefined): object {
-  const { gatewayAppId = '', requireSessionBinding, identityNames, tokenAudiences } = allowed ?? {};
-  return { gatewayAppId, requireSessionBinding, identityNames, tokenAudiences };
-}
-
-/** The oldest KMS under which each field takes effect. A new field does not compile without a row. */
-const NEEDED_KMS: Readonly<Record<keyof AppRules, 'any' | '0.3' | '0.4' | '0.5'>> = {
-  composeHashes: 'any',
-  devices: 'any',
-  allowAnyDevice: 'any',
-  osImages: 'any',
-  platforms: 'any',
-  // A KMS before 0.6 sends no project, and the rule itself then denies each machine on GCP.
-  gcpProjects: 'any',
-  launchTickets: 'any',
-  currentAppEpoch: 'any',
-  // An older KMS demands no proof.
-  insecureKeysWithoutProof: 'any',
-  requireSessionBinding: '0.3',
-  identityNames: '0.3',
-  tokenAudiences: '0.3',
-  rootEpoch: '0.4',
-  leak: '0.4',
-  declaredKeys: '0.4',
-  enforceDeclaredKeys: '0.5',
-  minimumGpus: '0.4',
-  minimumGpuDriver: '0.4',
-  minimumGpuVbios: '0.4',
+/** True for a field that only the calls below /file/ enforce. A new field does not compile without a row. */
+const NEEDS_FILE_CALLS: Readonly<Record<keyof AppRules, boolean>> = {
+  composeHashes: false,
+  devices: false,
+  allowAnyDevice: false,
+  osImages: false,
+  platforms: false,
+  // Upstream's KMS sends no project, and the rule itself then denies each machine on GCP.
+  gcpProjects: false,
+  launchTickets: false,
+  currentAppEpoch: false,
+  // Upstream's KMS demands no proof.
+  insecureKeysWithoutProof: false,
+  requireSessionBinding: true,
+  identityNames: true,
+  tokenAudiences: true,
+  rootEpoch: true,
+  leak: true,
+  declaredKeys: true,
+  enforceDeclaredKeys: true,
+  minimumGpus: true,
+  minimumGpuDriver: true,
+  minimumGpuVbios: true,
 };
 
 /** The fields that concern this machine, and that the KMS which asks is not known to apply. */
-function ignoredFields(
-  { userAgent, info }: Question,
-  general: GeneralRules | null,
-  entry?: AppRules | string,
-): string[] {
-  const known = userAgent.startsWith('dstack-kms/0.3.') ? ['any', '0.3'] : ['any'];
+function ignoredFields({ info }: Question, general: GeneralRules | null, entry?: AppRules | string): string[] {
   const hasMinimum = info.teeVariant === 'dstack-amd-sev-snp' && Boolean(general?.sevSnpTcbRequirements);
   const isSet = (field: keyof AppRules): boolean =>
     typeof entry === 'object' && entry[field] !== false && !isDeepStrictEqual(entry[field], APP_DEFAULTS[field]);
-  const fields = Object.keys(NEEDED_KMS) as (keyof AppRules)[];
+  const fields = Object.keys(NEEDS_FILE_CALLS) as (keyof AppRules)[];
   return [
-    ...fields.filter((field) => isSet(field) && !known.includes(NEEDED_KMS[field])),
-    ...(hasMinimum && !known.includes('0.3') ? ['sevSnpTcbRequirements'] : []),
+    ...fields.filter((field) => isSet(field) && NEEDS_FILE_CALLS[field]),
+    ...(hasMinimum ? ['sevSnpTcbRequirements'] : []),
   ];
 }

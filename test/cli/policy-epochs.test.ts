@@ -1,6 +1,6 @@
 import { mkdirSync, readFileSync, writeFileSync } from 'node:fs';
 import { dirname, join } from 'node:path';
-import { expect, it, onTestFinished, vi } from 'vitest';
+import { expect, it } from 'vitest';
 import type { CommandResult } from '../../src/cli/command-result.js';
 import { allow, listPolicy, revoke } from '../../src/cli/policy/command.js';
 import { leaked, move, stay } from '../../src/cli/policy/epochs.js';
@@ -18,13 +18,10 @@ async function policyWith(currentRootEpoch: number, a: object = {}, b: object = 
   const apps = { [`0x${A.toUpperCase()}`]: { ...entry, ...a }, [B]: { ...entry, ...b } };
   writeFileSync(policy, JSON.stringify({ rootEpochs: ROOTS, currentRootEpoch, apps }));
   const text = (): string => readFileSync(policy, 'utf8');
-  const warnings: { says: unknown; file: string }[] = [];
-  const spy = vi.spyOn(process.stderr, 'write').mockImplementation((says) => warnings.push({ says, file: text() }) > 0);
-  onTestFinished(() => spy.mockRestore());
-  return { file: { policy, json: true }, text, warnings };
+  return { file: { policy, json: true }, text };
 }
 
-/** As in a folder of dstack-node 0.5, where only the name of a machine's token shows a leak. */
+/** In this folder, only the name of a machine's token shows a leak. */
 function hasMachineAfterLeak(folder: string, firstSafeEpoch: number): void {
   for (const name of ['secrets', 'machines/a']) mkdirSync(join(folder, name), { recursive: true });
   writeFileSync(join(folder, `secrets/admin-${firstSafeEpoch}.token`), 'token');
@@ -34,15 +31,14 @@ function hasMachineAfterLeak(folder: string, firstSafeEpoch: number): void {
 it.each([
   ['rootEpoch', stay],
   ['leak', leaked],
-])('warns of older replicas before it writes %s, and refuses unknown and malformed entries', async (field, command) => {
-  const { file, text, warnings } = await policyWith(0, {}, { typo: 1 });
+])('writes %s, and refuses unknown and malformed entries', async (field, command) => {
+  const { file, text } = await policyWith(0, {}, { typo: 1 });
   const before = text();
   await expect(command({ ...file, appId: B })).rejects.toThrow('has a mistake');
   await expect(command({ ...file, appId: '00'.repeat(20) })).rejects.toThrow('has no application');
   await command({ ...file, appId: A, dryRun: true });
+  expect(text()).toBe(before);
   await command({ ...file, appId: A });
-  const warning = { says: expect.stringMatching(`0.3 or earlier refuses .*"${field}"`), file: before };
-  expect(warnings).toEqual([warning, warning]);
   expect(text()).toContain(`"${field}"`);
 });
 
@@ -63,14 +59,13 @@ it('does not guess the root after an activation, and changes a stay only by name
 });
 
 it('says which move ends the last stay', async () => {
-  const { file, text, warnings } = await policyWith(1, { rootEpoch: 0 }, { rootEpoch: 0 });
+  const { file, text } = await policyWith(1, { rootEpoch: 0 }, { rootEpoch: 0 });
   const first = await said(move({ ...file, appId: A }));
   expect(first).toContain('https://root-1.');
   expect(first).not.toContain('last stay');
   expect(await said(move({ ...file, appId: B }))).toMatch(/last stay on root epoch 0.*\n.*gateway/);
   expect((await move({ ...file, appId: B })).json).toMatchObject({ written: false });
   expect(text()).not.toContain('"rootEpoch"');
-  expect(warnings).toEqual([]);
 });
 
 it('does not take a new app epoch for a remedy when the gateway has leaked', async () => {

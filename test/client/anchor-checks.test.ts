@@ -2,13 +2,7 @@
 import { describe, expect, it, vi } from 'vitest';
 import { STRICT_POLICY } from '../../src/attestation/appraisal/policy.js';
 import { areSignedKeys, checkMeta, checkSealingKey, isSvidOfBundle, KmsAnchors } from '../../src/client/kms-anchors.js';
-import {
-  checkAttestedKms,
-  checkKmsServer,
-  checkKmsUsage,
-  checkReplica,
-  onlyRoot,
-} from '../../src/client/kms-server-trust.js';
+import { checkAttestedKms, checkKmsServer, checkKmsUsage, onlyRoot } from '../../src/client/kms-server-trust.js';
 import { readRootPin } from '../../src/client/root-pin.js';
 import { TrustDomain } from '../../src/kms/identity/trust-domain.js';
 import { Keyring } from '../../src/kms/keys/keyring.js';
@@ -255,13 +249,6 @@ describe('the certificate of a server', () => {
     const away = new CollateralError('COLLATERAL_UNAVAILABLE', 'away');
     await expect(checkKmsServer(usual, { ...policy, verifier: { verify: () => Promise.reject(away) } })).rejects.toBe(
       away,
-    );
-  });
-
-  it('of a replica must be under our root, which may have left the evidence out', async () => {
-    expect(await checkReplica(unattested, CURRENT.rootCaKey.spki, policy)).toBeNull();
-    await expect(checkReplica(usual, FOREIGN.rootCaKey.spki, policy)).rejects.toEqual(
-      notTrusted('not a KMS of this root'),
     );
   });
 });

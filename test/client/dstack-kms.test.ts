@@ -302,7 +302,7 @@ describe('DstackKms', () => {
     });
   });
 
-  it('relaxes no check for a flag of another type, and keeps what released programs could pass', async () => {
+  it('refuses options of another type', async () => {
     const read = (options: object): DstackKmsOptions | null => {
       try {
         return checkOptions({ urls: [url], ...options });
@@ -312,23 +312,22 @@ describe('DstackKms', () => {
       }
     };
     for (const [form, wrong] of wrongTypes(false)) {
-      if (wrong === 1 || wrong === '1') continue;
       for (const name of ['insecureAllowUnpinnedKms', 'insecureAllowUnattestedKms'] as const)
         expect(read({ [name]: wrong })?.[name] ?? false, form).toBe(false);
       expect({ insecureAllowDebug: false, ...read({ tcb: { insecureAllowDebug: wrong } })?.tcb }, form).toEqual({
         insecureAllowDebug: false,
       });
     }
-    for (const on of ['true', 1, '1']) expect(read({ bindSession: on })?.bindSession).toBe(true);
+    for (const on of ['true', 1, '1']) expect(read({ bindSession: on })).toBeNull();
     for (const [form, wrong] of wrongTypes(5000))
       if (wrong !== null) expect(read({ timeoutMs: wrong }), form).toBeNull();
     for (const tcb of [
-      { acceptedTcbStatuses: 'UpToDate', acceptedAdvisoryIds: null, tcbGraceSeconds: Number.NaN },
-      { acceptedAdvisoryIds: '', tcbGraceSeconds: '0', minimumTcbEvaluationNumber: '1' },
-      { tcbGraceSeconds: Infinity },
+      { acceptedTcbStatuses: 'UpToDate' },
+      { tcbGraceSeconds: '0' },
+      { minimumTcbEvaluationNumber: '1' },
     ])
-      expect(await program({ tcb: tcb as never }).getKey('a')).toHaveLength(32);
-    const newest = program({ tcb: { minimumTcbEvaluationNumber: '999' } as never });
+      expect(read({ tcb })).toBeNull();
+    const newest = program({ tcb: { minimumTcbEvaluationNumber: 999 } as never });
     await expect(newest.getKey('a')).rejects.toMatchObject({ code: 'KMS_NOT_TRUSTED' });
   });
 

@@ -114,7 +114,7 @@ const BUNDLES: Record<string, (genuine: Json, other: Json) => Json> = {
 
 describe.each([
   ['lists its roots', () => startImpostor(kms)],
-  ['is from before 0.5', () => startImpostor(kms, withoutList(kms))],
+  ['lists no roots', () => startImpostor(kms, withoutList(kms))],
 ])('a caller that demands no binding, where the certificate %s,', (_, start) => {
   const rootSigner = async () => Buffer.from((await kms.newest()).k256_pubkey, 'hex');
 
@@ -204,7 +204,7 @@ describe('a command that has only a pin', () => {
   it.each(Object.entries(COMMANDS))('takes no %s that a root of the thief has signed', async (_, command) => {
     const impostor = await startImpostor(kms);
     const genuine = await command(impostor);
-    expect(await command(await startImpostor(kms, withoutList(kms))), 'of a KMS before 0.5').toEqual(genuine);
+    expect(await command(await startImpostor(kms, withoutList(kms))), 'without a list of roots').toEqual(genuine);
     const { k256_pubkey } = await responseOf(foreign, 'GetMeta');
     impostor.forge = { GetMeta: (meta) => ({ ...meta, k256_pubkey }) };
     for (const method of ['GetSealedEnvPubKey', 'GetAppEnvEncryptPubKey', 'GetIdentityBundle']) {
@@ -336,12 +336,6 @@ describe('through a rotation', () => {
     await expect(peer.key(APP)).rejects.toThrow('leak');
     impostor.forge = { ExchangeEpochs: (genuine) => ({ ...genuine, journal: '00'.repeat(16), apps: [] }) };
     await peer.epochs();
-    await expect(peer.key(APP)).rejects.toThrow('leak');
-    // It poses as a peer before 0.5.
-    impostor.lacks = 'ExchangeEpochs';
-    impostor.forge = { GetSealedEnvPubKey: (genuine) => ({ ...genuine, leak_notice: undefined }) };
-    await peer.epochs();
-    await expect.poll(() => impostor.asked).toContain('GetSessionEvidence');
     await expect(peer.key(APP)).rejects.toThrow('leak');
   });
 });

@@ -41,7 +41,7 @@ const keysOf = (of: Replica, app = APP): Promise<Json> => responseOf(of, 'GetApp
 
 it.each([
   ['lists its roots', () => startImpostor(kms), false],
-  ['is from before 0.5, and the agent knows its root', () => startImpostor(kms, withoutList(kms)), true],
+  ['lists no roots, and the agent knows its root', () => startImpostor(kms, withoutList(kms)), true],
 ])('takes only keys that the root has signed for it, where the certificate %s', async (_, start, knowsRoot) => {
   const [impostor, genuine] = [await start(), await keysOf(kms)];
   const client = clientOf(impostor.url, knowsRoot ? { rootSigner: () => signerOf(kms) } : {});
@@ -100,7 +100,7 @@ it('needs no proof for the keys of any epoch, and takes no key of a leaked root 
   expect([String(earlier['ca_cert']), current.caCert].map(areSigned)).toEqual([true, false]);
 });
 
-it('a command that knows the roots learns no other app epoch behind a certificate from before 0.5', async () => {
+it('a command that knows the roots learns no other app epoch behind a certificate that lists no roots', async () => {
   const impostor = await startImpostor(kms, withoutList(kms));
   const { call } = await openPinnedKms(impostor.url, readRootPin(caOf(kms)), false, [await signerOf(kms)]);
   const ask = () => call(KMS.method.getSealedEnvPubKey, { appId: APP.appId });

@@ -57,7 +57,10 @@ it('shows the end of its certificate in the log, in /health and in the metrics, 
   expect(await get('/metrics')).toContain(`${metric} ${end}\n`);
   expect(await healthAt(now)).toEqual({ status: 'ok', policyFileCalls: 1 });
   for (const left of [13, 13, 12])
-    expect(await healthAt(end - left * DAY)).toMatchObject({ status: 'certificate-ending', certificateEnd: iso(end) });
+    expect(await healthAt(end - left * DAY)).toMatchObject({
+      status: 'certificate-ending',
+      concernEnds: { 'certificate-ending': iso(end) },
+    });
   expect(await healthAt(end + 1)).toMatchObject({ status: 'certificate-ended' });
   expect(warnings).toMatchObject(
     ['ends soon', 'ends soon', 'has ended'].map((text) => ({ end: iso(end), msg: expect.stringContaining(text) })),

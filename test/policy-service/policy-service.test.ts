@@ -95,22 +95,22 @@ it('refuses malformed requests', async () => {
 });
 
 it.each([
-  ['0.3.0', 'rootEpoch', 0],
-  ['0.3.0', 'leak', { appEpoch: 0, composeHashes: [] }],
-  ['0.3.0', 'declaredKeys', []],
-  ['0.3.0', 'minimumGpus', 1],
-  ['0.6.4', 'requireSessionBinding', true],
-  ['0.2.0', 'tokenAudiences', []],
-])('denies an application through a KMS %s that would ignore its %s', async (version, field, value) => {
+  ['rootEpoch', 0],
+  ['leak', { appEpoch: 0, composeHashes: [] }],
+  ['declaredKeys', []],
+  ['minimumGpus', 1],
+  ['requireSessionBinding', true],
+  ['tokenAudiences', []],
+])('denies an application through a KMS that would ignore its %s', async (field, value) => {
   const { ask } = await serving(withApp({ currentAppEpoch: 1, [field]: value }));
   for (const path of ['/authorizeApp', '/bootAuth/app'])
-    expect(await ask(path, NOBODY, version)).toMatch(new RegExp(`^200 {"\\w+":false,.*would ignore ${field} `));
+    expect(await ask(path, NOBODY)).toMatch(new RegExp(`^200 {"\\w+":false,.*would ignore ${field} `));
 });
 
-it('lets an older KMS serve without roots, and never by bootAuth after a rotation', async () => {
-  const bare = await serving(withApp({ tokenAudiences: ['vault'] }, { rootEpochs: [] }));
+it('lets a KMS of upstream dstack serve without roots, and never by bootAuth after a rotation', async () => {
+  const bare = await serving(withApp({}, { rootEpochs: [] }));
   expect(await bare.ask('/authorizeApp', NOBODY)).toContain('false,"rejectionReason":"Root epoch not registered"');
-  expect(await bare.ask('/bootAuth/app', NOBODY)).toMatch(/"isAllowed":true.*"tokenAudiences":\["vault"]/);
+  expect(await bare.ask('/bootAuth/app', NOBODY)).toContain('"isAllowed":true');
   const rotated = await serving(withApp({ currentAppEpoch: 1 }, { sevSnpTcbRequirements: [] }));
   expect(await rotated.ask('/authorizeApp', NOBODY)).toMatch(/"authorized":true.*"currentAppEpoch":1/);
   expect(await rotated.ask('/bootAuth/app', NOBODY)).toContain('"isAllowed":false');

@@ -2,10 +2,9 @@ import { createHash, X509Certificate } from 'node:crypto';
 import { expect, it, onTestFinished, vi } from 'vitest';
 import { DerivedKey, DstackClient, DstackClientV1 } from '../../sdk/typescript/src/index.js';
 import { NO_SOURCES } from '../../src/attestation/sources.js';
-import { askKey } from '../../src/cli/agent-client/ask-key.js';
 import { runProgramCommand } from '../../src/cli/run/definition.js';
 import { DstackKms } from '../../src/client/index.js';
-import { type FakeServer, startFakeServer } from '../support/http-fake.js';
+import { startFakeServer } from '../support/http-fake.js';
 import { agentDirectory, startAgent } from '../support/running-agent.js';
 import { wrongTypes } from '../support/wrong-types.js';
 
@@ -147,66 +146,12 @@ it('takes no wrong key and no empty evidence from an agent that ignores newer fi
   });
 });
 
-/** An agent of 0.3. It takes epochs that its keys file lacks for 0, and refuses an unknown field beside an empty path. */
-async function agentOfRelease(stated: { root_epoch: number; app_epoch: number } | null): Promise<FakeServer> {
-  const agent = await startFakeServer();
-  onTestFinished(agent.close);
-  agent.respond = (_, response, body) => {
-    const { path, with_epochs, root_epoch, app_epoch = 0 } = JSON.parse(body);
-    const epochs = root_epoch === undefined ? stated : { root_epoch, app_epoch };
-    if (path === '' && with_epochs) response.writeHead(400).end('{"error":"unknown field","code":"INVALID_ARGUMENT"}');
-    else response.end(JSON.stringify({ key: '11'.repeat(32), signature_chain: ['22'.repeat(65), ''], ...epochs }));
-  };
-  return agent;
-}
-
-it.each(['db', ''])('takes a key of named epochs only from an agent that knows its own: "%s"', async (path) => {
-  const guessing = new DstackClient((await agentOfRelease(null)).url);
-  expect((await guessing.getKey(path)).root_epoch).toBeNull();
-  await expect(guessing.getKey(path, '', undefined, { rootEpoch: 0, appEpoch: 0 })).rejects.toMatchObject({
-    code: 'INVALID_ANSWER',
-    message: expect.stringContaining('0.4 or later'),
-  });
-  const knowing = new DstackClient((await agentOfRelease({ root_epoch: 1, app_epoch: 0 })).url);
-  expect((await knowing.getKey(path, '', undefined, await knowing.getKey(path))).root_epoch).toBe(1);
-});
-
-it('the commands warn of a key of epoch 0 only from an agent that may not know its own', async () => {
-  const warned = async (endpoint: string, epochs: object): Promise<string> => {
-    const lines: string[] = [];
-    await askKey('db', { endpoint, ...epochs }, (line) => lines.push(line));
-    return lines.join();
-  };
-  const [guessing, knowing] = [await agentOfRelease(null), await agentOfRelease({ root_epoch: 1, app_epoch: 0 })];
-  expect(await warned(guessing.url, { rootEpoch: 0 })).toContain('the new key for epoch 0');
-  expect(await warned(guessing.url, {})).toBe('');
-  expect(await warned(knowing.url, { rootEpoch: 0 })).toBe('');
-  expect(await warned((await startAgent()).directory.dstackSock, { rootEpoch: 0 })).toBe('');
-});
-
 it.each(['--root-epoch', '--app-epoch'])('dstack run refuses two values of %s', (option) => {
   const command = runProgramCommand()
     .exitOverride()
     .configureOutput({ writeErr: () => undefined });
   const words = [option, '0', '--key', 'OLD=db', option, '1', '--key', 'NEW=db'];
   expect(() => command.parseOptions(words)).toThrow('It is 0 already');
-});
-
-it('lets released programs go on: a changed copy of a key, a stored record, and what `map` passes', async () => {
-  const socket = (await startAgent()).directory.dstackSock;
-  const [client, v1] = [new DstackClient(socket), new DstackClientV1(socket)];
-  const said = warnings();
-  expect(await Promise.all(['a', 'b'].map(client.getQuote, client))).toHaveLength(2);
-  expect(said()).toEqual([]);
-  const key = await v1.getKey('db', 'ed25519');
-  const circle: Record<string, unknown> = {};
-  circle['circle'] = circle;
-  for (const epochs of [
-    { ...key, root_epoch: 1, rootEpoch: 0 },
-    { rootEpoch: 0, root_epoch: 0, appEpoch: 0, next: { rootEpoch: 1 } },
-    circle,
-  ])
-    expect(await v1.getKey('db', 'ed25519', epochs)).toEqual(key);
 });
 
 const BYTES = new Uint8Array(32);

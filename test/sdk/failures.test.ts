@@ -135,7 +135,7 @@ describe('DstackClient says what to do', () => {
       const path = await serve(answer(400, JSON.stringify({ error: 'Service not found: GetToken', ...code })));
       await expect(new DstackClient(path).getToken('vault')).rejects.toMatchObject({
         code: 'REFUSED',
-        message: expect.stringContaining('dstack-node 0.3 or later'),
+        message: expect.stringContaining('the agent of dstack-node'),
       });
     },
   );

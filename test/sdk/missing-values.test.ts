@@ -71,5 +71,5 @@ it('gives the key where nothing that selects it is missing', async () => {
 
 it('leaves the key of a refused name to `dstack key get`, so that its data can be rescued', async () => {
   const endpoint = (await startAgent()).directory.dstackSock;
-  expect((await askKey('user/undefined', { endpoint }, expect.unreachable)).key).toHaveLength(32);
+  expect((await askKey('user/undefined', { endpoint })).key).toHaveLength(32);
 });

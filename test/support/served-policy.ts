@@ -20,7 +20,7 @@ export async function serving(json: object | string, options: Partial<PolicyServ
   writeFileSync(policy, typeof json === 'string' ? json : JSON.stringify(json));
   const service = await startPolicyService({ policy, host: '127.0.0.1', port: 0, ...options });
   onTestFinished(() => service.stop());
-  const ask = async (path: string, body?: unknown, version = '0.3.0') => {
+  const ask = async (path: string, body?: unknown, version = '0.6.4') => {
     const post = body === undefined ? {} : ({ method: 'POST', body: JSON.stringify(body) } as const);
     const response = await request(service.url + path, { ...post, headers: { 'user-agent': `dstack-kms/${version}` } });
     return `${response.statusCode} ${await response.body.text()}`;

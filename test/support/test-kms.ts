@@ -25,6 +25,8 @@ export const TEMP_KEY = new P256Key(scalar(2));
 export const TEMP_PEM = certificatePem(issueTempCa(TEMP_KEY, validity));
 const RPC_KEY = new P256Key(scalar(3));
 
+export const REPLICA_ID = '1d'.repeat(16);
+
 export const APP_KEY_ANSWER = {
   ca_cert: ROOT_PEM,
   disk_crypt_key: '11'.repeat(32),
@@ -92,7 +94,7 @@ export async function startTestKms(options: TestKmsOptions): Promise<TestKms> {
     const chunks: Buffer[] = [];
     request.on('data', (chunk: Buffer) => chunks.push(chunk));
     request.on('end', () => {
-      if (request.url === '/health') return void response.end();
+      if (request.url === '/health') return void response.setHeader('dstack-replica', REPLICA_ID).end();
       const socket = request.socket as TLSSocket;
       const certificate = socket.getPeerCertificate(false).raw as Buffer | undefined;
       const method = /^\/prpc\/([A-Za-z]+)\?json$/.exec(request.url ?? '')?.[1] ?? '';

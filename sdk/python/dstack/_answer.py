@@ -16,7 +16,7 @@ class Answer:
         return self._fields.get(name) is not None
 
     def text(self, name: str, absent: Optional[str] = None) -> str:
-        """``absent`` is taken where older agents have no such field."""
+        """``absent`` is taken where upstream's agents have no such field."""
         value = self._fields.get(name, absent)
         return value if isinstance(value, str) else self.invalid(name, "a string")
 

@@ -23,7 +23,7 @@ from ._missing_value import UNNAMED, check_key_name, named_epochs
 from ._results import read_evidence, read_quote, read_signature, read_tls_key, read_token, read_version
 
 PROBE_TIMEOUT = 0.5
-NEEDS_AGENT = "named epochs need the agent of dstack-node 0.4 or later"
+NEEDS_AGENT = "named epochs need the agent of dstack-node"
 
 
 def get_key(
@@ -45,26 +45,12 @@ def get_key(
 
 def _ask_for_key(request: Dict[str, str], epochs: Dict[str, int]) -> Call[DerivedKey]:
     if not epochs:
-        return _key((yield from _current_key(request)))
+        return _key((yield from ask("/GetKey", {**request, "with_epochs": True})))
     key = _key((yield from ask("/GetKey", {**request, **epochs})))
-    # Older agents ignore the epochs, and answer with the key of their boot.
+    # Upstream's agent ignores the epochs, and answers with the key of its boot.
     if any(getattr(key, field, None) != epoch for field, epoch in epochs.items()):
         raise DstackError("INVALID_ANSWER", f"the guest agent ignored the epochs: {NEEDS_AGENT}")
-    # An agent of 0.3 takes boot keys of unknown epochs for those of 0, but says so only when it is asked for them.
-    if not (yield from _current_key(request)).has("root_epoch"):
-        raise DstackError("INVALID_ANSWER", f"the guest agent may not know its own epochs: {NEEDS_AGENT}")
     return key
-
-
-def _current_key(request: Dict[str, str]) -> Call[Answer]:
-    """With its epochs, if the agent knows them."""
-    try:
-        return (yield from ask("/GetKey", {**request, "with_epochs": True}))
-    except DstackError as error:
-        # Beside an empty path, older agents refuse a field that they do not know.
-        if request["path"] or error.code not in ("INVALID_ARGUMENT", "REFUSED"):
-            raise
-    return (yield from ask("/GetKey", request))
 
 
 def certificate(
@@ -99,7 +85,7 @@ def get_token(audience: str) -> Call[Token]:
         # Upstream's agent sends no code, so only the text tells that it lacks the method.
         if str(error) != "Service not found: GetToken":
             raise
-        problem = "this guest agent gives no tokens: they need the agent of dstack-node 0.3 or later"
+        problem = "this guest agent gives no tokens: they need the agent of dstack-node"
         raise DstackError("REFUSED", problem) from None
     return read_token(answer)
 

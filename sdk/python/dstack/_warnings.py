@@ -14,7 +14,7 @@ def warn_once(message: str) -> None:
     try:
         warnings.warn(message, RuntimeWarning, stacklevel=_application_level())
     except RuntimeWarning as warning:
-        # This warning is only advice, so it stops no released program that turns warnings into errors.
+        # This warning is only advice, so it stops no program that turns warnings into errors.
         warnings.showwarning(warning, RuntimeWarning, __file__, 0)
 
 

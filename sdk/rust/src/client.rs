@@ -5,7 +5,7 @@ use crate::{results, AttestationEndpoint, Challenge, DerivedKey, Error, KeyAlgor
 use std::time::Duration;
 
 const PROBE_TIMEOUT: Duration = Duration::from_millis(500);
-const NEEDS_AGENT: &str = "named epochs need the agent of dstack-node 0.4 or later";
+const NEEDS_AGENT: &str = "named epochs need the agent of dstack-node";
 
 /// The guest agent of this confidential VM or enclave.
 #[derive(Debug, Clone)]
@@ -47,13 +47,7 @@ impl DstackClient {
             ("algorithm", algorithm.name().into()),
             ("with_epochs", true.into()),
         ];
-        match self.agent.call("/GetKey", &fields) {
-            // Beside an empty path, older agents refuse a field that they do not know.
-            Err(error) if path.is_empty() && matches!(error.code(), "INVALID_ARGUMENT" | "REFUSED") => {
-                DerivedKey::read(&self.agent.call("/GetKey", &fields[..3])?)
-            }
-            answer => DerivedKey::read(&answer?),
-        }
+        DerivedKey::read(&self.agent.call("/GetKey", &fields)?)
     }
 
     /// The key of [`get_key`](Self::get_key) from the [epochs](DerivedKey::epochs) of an earlier key, also after a
@@ -62,14 +56,9 @@ impl DstackClient {
         check_key_name("path", path)?;
         let fields = [("path", path.into()), ("root_epoch", root_epoch.into()), ("app_epoch", app_epoch.into())];
         let key = DerivedKey::read(&self.agent.call("/GetKey", &fields)?)?;
-        // Older agents ignore the epochs, and answer with the key of their boot.
+        // Upstream's agent ignores the epochs, and answers with the key of its boot.
         if key.epochs() != Some((root_epoch, app_epoch)) {
             return Err(Error::new("INVALID_ANSWER", format!("the guest agent ignored the epochs: {NEEDS_AGENT}")));
-        }
-        // An agent of 0.3 takes boot keys of unknown epochs for those of 0, but says so only when it is asked for them.
-        if self.get_key(path)?.epochs().is_none() {
-            let problem = format!("the guest agent may not know its own epochs: {NEEDS_AGENT}");
-            return Err(Error::new("INVALID_ANSWER", problem));
         }
         Ok(key)
     }
@@ -84,10 +73,9 @@ impl DstackClient {
     pub fn get_token(&self, audience: &str) -> Result<Token, Error> {
         match self.agent.call("/GetToken", &[("audience", audience.into())]) {
             // Upstream's agent sends no code, so only the text tells that it lacks the method.
-            Err(error) if error.to_string() == "Service not found: GetToken" => Err(Error::new(
-                "REFUSED",
-                "this guest agent gives no tokens: they need the agent of dstack-node 0.3 or later",
-            )),
+            Err(error) if error.to_string() == "Service not found: GetToken" => {
+                Err(Error::new("REFUSED", "this guest agent gives no tokens: they need the agent of dstack-node"))
+            }
             answer => results::token(&answer?),
         }
     }

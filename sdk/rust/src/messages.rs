@@ -118,7 +118,7 @@ pub struct Info {
 
 impl Info {
     pub(crate) fn read(answer: &Answer) -> Result<Self, Error> {
-        // Older agents do not have all fields.
+        // Upstream's older agents do not have all fields.
         let text = |name| answer.optional_text(name).map(Option::unwrap_or_default);
         Ok(Self {
             app_id: answer.text("app_id")?,

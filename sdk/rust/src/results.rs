@@ -78,7 +78,7 @@ fn contains(bytes: &[u8], part: &[u8]) -> bool {
 
 pub(crate) fn quote(answer: &Answer, report_data: &[u8]) -> Result<Quote, Error> {
     let quote = answer.bytes("quote")?;
-    // Older agents have neither report_data nor vm_config.
+    // Upstream's older agents have neither report_data nor vm_config.
     let told = if answer.has("report_data") { answer.bytes("report_data")? } else { Vec::new() };
     let vm_config = answer.optional_text("vm_config")?.unwrap_or_default();
     answer.require(told.is_empty() || told == padded(report_data), "report_data", "the data that were sent")?;

@@ -45,11 +45,11 @@ export class AgentConnection {
     });
     const fields = parseJson(text);
     if (status === 200 && fields !== undefined) return new Answer(path, fields);
-    const [error, code, kmsCode] = ['error', 'code', 'kms_code'].map((name) => {
+    const [error, code, kmsCode, reason] = ['error', 'code', 'kms_code', 'reason'].map((name) => {
       const value: unknown = Reflect.get(Object(fields), name);
       return typeof value === 'string' ? value : undefined;
     });
-    if (error !== undefined) throw new DstackError(code ?? 'REFUSED', error, undefined, kmsCode);
+    if (error !== undefined) throw new DstackError(code ?? 'REFUSED', error, undefined, kmsCode, reason);
     if (status !== 404) {
       const advice = status < 500 ? `, so this may be another service. ${USE_SOCKET}` : '';
       throw new DstackError(

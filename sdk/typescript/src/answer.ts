@@ -15,7 +15,7 @@ export class Answer {
     return (this.#fields[name] ?? null) !== null;
   }
 
-  /** @param absent taken where older agents have no such field */
+  /** @param absent taken where upstream's agents have no such field */
   text(name: string, absent?: string): string {
     const value = this.#fields[name] ?? absent;
     return typeof value === 'string' ? value : this.invalid(name, 'a string');

@@ -19,12 +19,12 @@ const LOST = new Set(['ECONNRESET', 'EPIPE']);
 
 class Cut extends DstackError {}
 
-/** Released programs got no error at a cut, so the lack of a listener must not end them. */
+/** A cut is routine, so the lack of a listener must not end the program. */
 export const ignore = (): void => {};
 
 /**
  * Ends a connection so that both sides get an error.
- * @param isExpiring true at a certificate's end, when every release of this SDK closes its side by its own clock
+ * @param isExpiring true at a certificate's end, when a peer with this SDK closes its side by its own clock
  */
 export function cut(socket: TLSSocket, reason: string, isExpiring = false): void {
   if (socket.destroyed) return;
@@ -73,7 +73,7 @@ export function reportCuts(socket: TLSSocket, mayBeRefusal: () => boolean, isExp
   });
 }
 
-/** A proxy or an older SDK passes a cut on as an end. So an end near that time counts as a cut, unless HTTP shows that it is true. */
+/** A proxy or another TLS library passes a cut on as an end. So an end near that time counts as a cut, unless HTTP shows that it is true. */
 function mayBeIncomplete(socket: TLSSocket): boolean {
   return sessionOn(socket) === undefined && !awaitsRequest(socket) && requestOn(socket)?.res?.complete !== true;
 }

@@ -28,7 +28,7 @@ import { readEvidence, readQuote, readSignature, readTlsKey, readToken, readVers
 import { demandAwait } from './secret.js';
 
 const PROBE_MS = 500;
-const NEEDS_AGENT = 'named epochs need the agent of dstack-node 0.4 or later';
+const NEEDS_AGENT = 'named epochs need the agent of dstack-node';
 
 /**
  * The guest agent of this confidential VM or enclave. Every method may throw a `DstackError`. Text given as data is
@@ -74,25 +74,13 @@ export class DstackClient {
     const { rootEpoch, appEpoch } = readEpochs('getKey', epochs);
     checkMissingEpochs('getKey', arguments, 3, { rootEpoch, appEpoch });
     const request = { path, purpose, algorithm: algorithm ?? 'secp256k1' };
-    if (rootEpoch === undefined && appEpoch === undefined) return keyOf(await this.#currentKey(request));
+    if (rootEpoch === undefined && appEpoch === undefined)
+      return keyOf(await this.#agent.call('/GetKey', { ...request, with_epochs: true }));
     const key = keyOf(await this.#agent.call('/GetKey', { ...request, root_epoch: rootEpoch, app_epoch: appEpoch }));
-    // Older agents ignore the epochs, and answer with the key of their boot.
+    // Upstream's agent ignores the epochs, and answers with the key of its boot.
     if (key.root_epoch !== (rootEpoch ?? key.root_epoch) || key.app_epoch !== (appEpoch ?? key.app_epoch))
       throw new DstackError('INVALID_ANSWER', `the guest agent ignored the epochs: ${NEEDS_AGENT}`);
-    // An agent of 0.3 takes boot keys of unknown epochs for those of 0, but says so only when it is asked for them.
-    if (!(await this.#currentKey(request)).has('root_epoch'))
-      throw new DstackError('INVALID_ANSWER', `the guest agent may not know its own epochs: ${NEEDS_AGENT}`);
     return key;
-  }
-
-  /** With its epochs, if the agent knows them. */
-  async #currentKey(request: { readonly path: string }): Promise<Answer> {
-    return this.#agent.call('/GetKey', { ...request, with_epochs: true }).catch((error: unknown) => {
-      // Beside an empty path, older agents refuse a field that they do not know.
-      const isRefusal = error instanceof DstackError && ['INVALID_ARGUMENT', 'REFUSED'].includes(error.code);
-      if (request.path || !isRefusal) throw error;
-      return this.#agent.call('/GetKey', request);
-    });
   }
 
   /** A new random P-256 key and a certificate for it, signed by the application's CA. */
@@ -111,10 +99,7 @@ export class DstackClient {
     const answer = await this.#agent.call('/GetToken', { audience }).catch((error: unknown) => {
       // Upstream's agent sends no code, so only the text tells that it lacks the method.
       if (!(error instanceof DstackError) || error.message !== 'Service not found: GetToken') throw error;
-      throw new DstackError(
-        'REFUSED',
-        'this guest agent gives no tokens: they need the agent of dstack-node 0.3 or later',
-      );
+      throw new DstackError('REFUSED', 'this guest agent gives no tokens: they need the agent of dstack-node');
     });
     return readToken(answer);
   }

@@ -18,10 +18,13 @@ export class DstackError extends Error {
   readonly code: DstackErrorCode;
   /** The code with which the KMS refused the agent, such as `MEASUREMENT_NOT_FOUND`. Absent if the agent names none. */
   declare readonly kmsCode?: string;
+  /** A cause that `code` does not tell, such as `NO_LOOKUPS`. Absent if the agent names none. */
+  declare readonly reason?: string;
 
-  constructor(code: DstackErrorCode, message: string, options?: ErrorOptions, kmsCode?: string) {
+  constructor(code: DstackErrorCode, message: string, options?: ErrorOptions, kmsCode?: string, reason?: string) {
     super(message, options);
     this.code = code;
     if (kmsCode) this.kmsCode = kmsCode;
+    if (reason) this.reason = reason;
   }
 }

@@ -45,9 +45,7 @@ export function readOptions<Options extends object>(
   if (typeof fields['then'] === 'function') throw refuse(`${call} got a promise for its options: await it`);
   const isRecord = fields === given && !(Symbol.iterator in fields);
   if (!isRecord && given) {
-    // A number may be the index that `map` passes.
-    if (typeof given !== 'number' && [...kinds.values()].includes('vital'))
-      throw refuse(`${call} takes its options as ${takes}`);
+    if ([...kinds.values()].includes('vital')) throw refuse(`${call} takes its options as ${takes}`);
     warnOnce(`${call} ignores options that are not given as ${takes}`);
   }
   const read = new Map(known.filter((name) => fields[name] !== undefined).map((name) => [name, fields[name]]));
@@ -173,11 +171,7 @@ export function readEpochs(call: string, given: object, refuse = typeError): Epo
     ['appEpoch', 'app_epoch'],
   ] as const) {
     const epoch = epochs[name] ?? null;
-    // `{ ...key, rootEpoch: 0 }` of released programs means 0: a copy of a key has only the other spelling.
-    const overrides = isKey && epoch !== null && Object.hasOwn(named, name);
-    const spellings = [...Object.keys(named), returned].filter(
-      (other) => folded(other) === folded(name) && !(overrides && other === returned),
-    );
+    const spellings = [...Object.keys(named), returned].filter((other) => folded(other) === folded(name));
     if (spellings.some((other) => String(fields[other] ?? epoch) !== String(epoch)))
       throw refuse(`${call} got ${name} in two spellings that contradict each other`);
     if (epoch === null && (isKey || isWrappedKey || fields[returned] === null))
@@ -188,11 +182,11 @@ export function readEpochs(call: string, given: object, refuse = typeError): Epo
   return { rootEpoch: epochs.rootEpoch ?? undefined, appEpoch: epochs.appEpoch ?? undefined };
 }
 
-/** The arguments behind `count` parameters, without the index and the list that `map` passes. */
+/** The arguments behind `count` parameters. */
 function surplus(given: ArrayLike<unknown>, count: number): unknown[] {
-  const all = Array.from(given);
-  const isOfMap = all.length === 3 && typeof all[1] === 'number' && Array.isArray(all[2]);
-  return all.slice(count, isOfMap ? 1 : undefined).filter((value) => value !== undefined && value !== null);
+  return Array.from(given)
+    .slice(count)
+    .filter((value) => value !== undefined && value !== null);
 }
 
 /** The clients take epochs in different places. @param count of the parameters */

@@ -17,7 +17,7 @@ export function overdueAt({ notBefore, notAfter }: Svid): number {
   return issued + (notAfter - issued) * OVERDUE_AFTER;
 }
 
-/** @returns null if the agent gives no reason. One before dstack-node 0.7 ignores the header, and sends the same SVID */
+/** @returns null if the agent gives no reason */
 export async function askWhyOverdue(endpoint: string | undefined, svid: Svid): Promise<DstackError | 'renewed' | null> {
   const waitMs = Math.min(PATIENCE.ms, (svid.notAfter - Date.now()) * PATIENCE.part);
   const signal = AbortSignal.timeout(Math.max(1, Math.ceil(waitMs)));

@@ -25,7 +25,7 @@ export interface StartChecks {
   /** Each of them ends the start. `key` is the setting to blame; null if the error names it. */
   readonly refusals: { readonly key: string | null; readonly error: unknown }[];
   readonly warnings: string[];
-  /** Why no KMS can match the pin. The agent starts, as that of 0.3 did, and waits for ever. */
+  /** Why no KMS can match the pin. The agent starts and waits for ever. */
   pinMistake: string | null;
 }
 

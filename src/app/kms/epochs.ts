@@ -30,7 +30,7 @@ export async function openEpochs(
   const epoch = await awaitRootEpoch({ policy, served, readiness, log }, roots, waiting);
   const rootServices = { config, store, evidence, random, clock, log };
   const first = await serveRoots(all, epoch, 'start', rootServices);
-  // Nothing else ties the two keys together in a replica that joined before 0.4. Rotated roots have the policy's hash.
+  // Nothing else ties the two keys together in a key directory without a record of its first root. Rotated roots have the policy's hash.
   if (config.persist && all.bootstrapInfo === null && roots.length === 1)
     await served.rememberFirstRoot(first.keyring).catch(() => log.warn({}, `${served.store.path} cannot be written`));
   const directory = auditDirectory(config);

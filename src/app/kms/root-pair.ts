@@ -12,8 +12,8 @@ import { assertMadeTogether } from '../../kms/keys/load-root-keys.js';
 import { readOptionalText } from '../../kms/store/key-files.js';
 
 /**
- * Checks that no root key has been exchanged, by what else the key directory holds. A replica that joined or was
- * restored before 0.4 has only what those keys have signed.
+ * Checks that no root key has been exchanged, by what else the key directory holds. A directory without a record of its
+ * first root has only what those keys have signed.
  * @param hasRecord true if `served-epochs.json` names the first root
  * @throws KeyStoreError STORE_MALFORMED
  */

@@ -2,7 +2,6 @@
 import { isBytes } from '../../lib/encoding/bytes.js';
 import { hex } from '../../lib/encoding/hex.js';
 import { VerifyInputError } from '../../lib/errors/verify-input-error.js';
-import { EXPECTED_KEYS } from '../verdict/expected-values.js';
 
 export const usage = (message: string): Error => new VerifyInputError('USAGE', message);
 
@@ -55,75 +54,17 @@ export interface KnownOptions {
   readonly others: readonly string[];
 }
 
-/**
- * Throws for an unknown option that may be an expectation, which would go unchecked. Warns of any other, since released
- * programs pass some.
- * @throws VerifyInputError USAGE
- */
+/** Throws for an unknown option, which may be an expectation that would go unchecked. @throws VerifyInputError USAGE */
 export function checkKeys(
   options: unknown,
   name: string,
   { demanding, others }: KnownOptions,
 ): asserts options is Readonly<Record<string, unknown>> {
   assertRecord(options, name);
-  for (const [key, value] of Object.entries(options)) {
-    if (demanding.includes(key) || others.includes(key)) continue;
-    const unknown = `${name}: ${key.slice(0, 64)} is not an option`;
-    const meant = demanding.find((known) => resembles(key, known));
-    if (meant !== undefined) throw usage(`${unknown}, and would not be checked: write ${meant}`);
-    if (demanding.length > 0 && looksExpected(key, value, 0))
-      throw usage(`${unknown}, and would not be checked. The options are ${[...demanding, ...others].join(', ')}`);
-    warn(`${unknown}, and is ignored`);
-  }
-}
-
-/** Ids, hashes, registers, report data and keys. */
-const VALUE_BYTES: readonly number[] = [20, 32, 48, 64, 91];
-const DEMANDING_WORD =
-  /^(expect|require|demand|min|max(imum)?age|nonce|osimage|compose|mr(td|config|system|aggr)|rtmr|pcr)/;
-const MAX_DEPTH = 3;
-
-function looksExpected(key: string, value: unknown, depth: number): boolean {
-  if (DEMANDING_WORD.test(folded(key)) || EXPECTED_KEYS.some((known) => resembles(key, known)))
-    return depth === 0 || value !== null;
-  if (isBytes(value)) return VALUE_BYTES.includes(value.length);
-  if (typeof value === 'string')
-    return VALUE_BYTES.includes((/^(?:0x)?([0-9a-f]+)$/i.exec(value)?.[1]?.length ?? 0) / 2);
-  // Instances, such as a logger, hold all sorts of things.
-  const isData = Array.isArray(value) || (isRecord(value) && Object.getPrototypeOf(value) === Object.prototype);
-  return (
-    isData && depth < MAX_DEPTH && Object.entries(value).some(([inner, each]) => looksExpected(inner, each, depth + 1))
-  );
-}
-
-const folded = (key: string): string => key.toLowerCase().replaceAll(/[_-]/g, '');
-
-/** Equal but for case, separators, an ending, and a slip or two of the hand. */
-function resembles(key: string, known: string): boolean {
-  const [given, right] = [folded(key), folded(known)];
-  if (given.startsWith(right) || (given.length >= 5 && right.startsWith(given))) return true;
-  return Math.abs(given.length - right.length) <= 2 && editDistance(given, right) <= (right.length < 6 ? 1 : 2);
-}
-
-function editDistance(a: string, b: string): number {
-  let row = Array.from({ length: b.length + 1 }, (_, j) => j);
-  for (let i = 0; i < a.length; i++) {
-    const next = [i + 1];
-    for (let j = 0; j < b.length; j++)
-      next.push(Math.min((next[j] ?? 0) + 1, (row[j + 1] ?? 0) + 1, (row[j] ?? 0) + Number(a[i] !== b[j])));
-    row = next;
-  }
-  return row[b.length] ?? 0;
-}
-
-const MAX_WARNINGS = 64;
-const warned = new Set<string>();
-
-/** Each warning once. */
-export function warn(message: string): void {
-  if (warned.has(message) || warned.size === MAX_WARNINGS) return;
-  warned.add(message);
-  if (typeof globalThis.process?.emitWarning === 'function') process.emitWarning(message, 'DstackVerifyWarning');
-  // oxlint-disable-next-line no-console -- a browser has no other place for it
-  else console.warn(`dstack verify: ${message}`);
+  const known = [...demanding, ...others];
+  const unknown = Object.keys(options).find((key) => !known.includes(key));
+  if (unknown !== undefined)
+    throw usage(
+      `${name}: ${unknown.slice(0, 64)} is not an option, and would not be checked. The options are ${known.join(', ')}`,
+    );
 }

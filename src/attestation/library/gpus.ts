@@ -77,8 +77,6 @@ export async function judgeGpus(
 
 function check(evidence: unknown, options: GpuOptions, source: string): void {
   if (!Array.isArray(evidence)) throw usage(`the evidence must come from parseGpuBundle, but is ${kindOf(evidence)}`);
-  if (isRecord(options) && 'count' in options)
-    throw usage('the options: count is not an option, and would not be checked: write expectedGpus');
   checkKeys(options as unknown, 'the options', {
     demanding: DEMANDING,
     others: ['now', 'roots', 'extraRoots', 'memory', source, ...GPU_TOLERANCE],

@@ -34,7 +34,7 @@ export function gcpProjectOf({ extensions, issuerRaw }: Pick<Certificate, 'exten
     const [zone, project] = members;
     expectTag(zone, TAG.utf8String);
     const properties = members[PROPERTIES.at];
-    // The simulator of dstack-node 0.6 wrote no properties.
+    // A simulator's stored certificate may have no properties.
     const counts = properties === undefined ? isOfSimulator(issuerRaw) : isProduction(properties);
     return counts ? unsignedDecimal(expectTag(project, TAG.integer).value) : null;
   });

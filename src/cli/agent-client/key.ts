@@ -15,7 +15,7 @@ export async function getKey(name: string, options: KeyOptions, output: CommandO
       'USAGE',
       'the name of the key is empty: is a variable not set? --allow-empty-name gives that key',
     );
-  const { key, signatureChain, epochs } = await askKey(name, options, output.err);
+  const { key, signatureChain, epochs } = await askKey(name, options);
   if (epochs !== null) output.err(`This is the key of ${epochOptionsText(epochs)}`);
   const named = epochs === null ? {} : { root_epoch: epochs.rootEpoch, app_epoch: epochs.appEpoch };
   return {

@@ -12,7 +12,7 @@ import { messageChain } from '../../lib/errors/base.js';
 import { CommandError } from '../../lib/errors/command-error.js';
 import { DurableFiles, isTemporary } from '../../lib/files/durable-files.js';
 import type { AdminCall } from '../shared/admin/admin-client.js';
-import { assertOneKms, fetchFile, type RemoteLogs } from './remote-logs.js';
+import { fetchFile, type RemoteLogs } from './remote-logs.js';
 import { VERIFIED_FILE } from './verified-part.js';
 
 /** Saved bytes that are fetched again. They hold the hash of the last record, which depends on all before it. */
@@ -50,7 +50,6 @@ export async function copyLogs(
   const { logs } = remote;
   const problems: string[] = [];
   const move = async (which: readonly StoredLog[], why: string): Promise<void> => {
-    await assertOneKms(call, remote);
     moved(`${why} now in ${await setAside(folder, which)}`);
   };
   const isPresent = (own: StoredLog): boolean =>
@@ -74,7 +73,7 @@ export async function copyLogs(
     if (isBehind && (await lastRecordIn(directory, own.lastFile)) + 1 < (firstRecordOf(firstFile) ?? 0))
       await move([own], 'the KMS has deleted records that were never saved; those before them are');
     const from = own === undefined || isBehind ? firstFile : own.lastFile;
-    if (!(await extend(call, remote, directory, rootEpoch, from, onFile)))
+    if (!(await extend(call, directory, rootEpoch, from, onFile)))
       problems.push(
         `the log of root epoch ${rootEpoch} was cut or rewritten: the KMS lacks records that are in ${folder}. ${ADVICE}`,
       );
@@ -88,7 +87,7 @@ export async function copyEnds(call: AdminCall, folder: string, remote: RemoteLo
     const directory = logDirectory(folder, rootEpoch);
     await makeFolder(directory);
     for (let [name, found] = [lastFile, 0]; name !== '' && found <= releases;) {
-      const { bytes, previousFile } = await fetchFile(call, remote, { rootEpoch, file: name, from: 0 });
+      const { bytes, previousFile } = await fetchFile(call, rootEpoch, name, 0);
       if (bytes.length > 0) await disk.replace(join(directory, name), bytes, 0o600);
       for (let at = 0; (at = bytes.indexOf(',"release":"', at + 1)) !== -1;) found++;
       name = previousFile;
@@ -111,7 +110,6 @@ export async function mergeFiles(directory: string, paths: readonly string[]): P
 /** Copies from the file `from` on. Returns false if the KMS's file does not continue the saved one. */
 async function extend(
   call: AdminCall,
-  remote: RemoteLogs,
   directory: string,
   rootEpoch: number,
   from: string,
@@ -121,8 +119,7 @@ async function extend(
     onFile?.(rootEpoch, name);
     const saved = await wholeLines(directory, name);
     const known = saved.subarray(-OVERLAP);
-    const part = { rootEpoch, file: name, from: saved.length - known.length };
-    const { bytes, nextFile } = await fetchFile(call, remote, part, known);
+    const { bytes, nextFile } = await fetchFile(call, rootEpoch, name, saved.length - known.length);
     if (!bytes.subarray(0, known.length).equals(known)) return false;
     if (bytes.length > known.length)
       await disk.replace(join(directory, name), Buffer.concat([saved, bytes.subarray(known.length)]), 0o600);

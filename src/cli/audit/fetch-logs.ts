@@ -22,7 +22,7 @@ type Progress = (step: Step, rootEpoch: number, record: number, of: number) => v
 /**
  * Has a KMS sign its audit logs, brings their copy in `folder` up to date, and verifies what is new in that copy.
  * @param roots verified secp256k1 public keys by root epoch, hex
- * @returns null if the KMS is too old or has no log on a disk
+ * @returns null if the KMS has no log on a disk
  * @throws CommandError
  */
 export async function saveLogs(
@@ -32,7 +32,7 @@ export async function saveLogs(
   progress?: Progress,
 ): Promise<{ logs: SavedLog[]; problems: string[]; notes: string[] } | null> {
   const remote = await fetchList(call, true);
-  if (remote === null || remote.logs.length + remote.problems.length === 0) return null;
+  if (remote.logs.length + remote.problems.length === 0) return null;
   await allowChecksWithoutBinding();
   const moves: string[] = [];
   const show = (step: Step, rootEpoch: number, name: string): void => {

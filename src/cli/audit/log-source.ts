@@ -7,11 +7,9 @@ import { CommandError } from '../../lib/errors/command-error.js';
 import type { CommandOutput } from '../command-result.js';
 import { type AdminCall, createAdminCall } from '../shared/admin/admin-client.js';
 import { copyEnds, copyLogs, inCopy } from './copy-logs.js';
-import { fetchList, type RemoteLogs, TOO_OLD } from './remote-logs.js';
+import { fetchList, type RemoteLogs } from './remote-logs.js';
 
 const SIGNALS = ['SIGINT', 'SIGTERM', 'SIGHUP'] as const;
-const NO_ID =
-  'warning: a KMS before version 0.5 shows no id, so it is not certain that one KMS sends all pages: --admin must lead to one replica';
 
 export interface SourceOptions {
   readonly admin?: string;
@@ -51,7 +49,6 @@ export async function onSource<T>(
   if (path === '-') throw new CommandError('USAGE', 'with --admin, the argument is a folder for the copy');
   const call = createAdminCall({ config: null, address: admin, rootCa: rootCa ?? null, warn });
   const first = await logsOf(call, releases === undefined);
-  if (!first.hasId) warn(NO_ID);
   const use = async (folder: string): Promise<T> => {
     const copy = async (remote: RemoteLogs): Promise<Fetched> => {
       const found = await inCopy(folder, () => copyLogs(call, folder, remote, (note) => warn(`warning: ${note}`)));
@@ -66,7 +63,6 @@ export async function onSource<T>(
 
 async function logsOf(call: AdminCall, sign: boolean): Promise<RemoteLogs> {
   const remote = await fetchList(call, sign);
-  if (remote === null) throw new CommandError('USAGE', TOO_OLD);
   if (remote.logs.length > 0) return remote;
   const noDisk = 'this KMS keeps no audit log on a disk: give its process log in place of --admin';
   throw new CommandError('USAGE', remote.problems.join('; ') || noDisk);

@@ -2,21 +2,16 @@ import { Admin, type ReadAuditLogResponse } from '../../../gen/dstack/kms/v1/adm
 import { firstRecordOf, MAX_SEGMENT } from '../../kms/audit/segment-files.js';
 import type { LogReport } from '../../kms/audit/verify-log.js';
 import { CommandError } from '../../lib/errors/command-error.js';
-import { type AdminCall, OtherReplica, UnknownMethod } from '../shared/admin/admin-client.js';
-import { replicaOf, withFields } from '../shared/admin/prpc-messages.js';
+import type { AdminCall } from '../shared/admin/admin-client.js';
+import { withFields } from '../shared/admin/prpc-messages.js';
 
 /** Milliseconds for one page. */
 const CALL_MS = 30_000;
-/** A balancer that chooses by chance between two KMSs hides one of them from so many calls once in 256 times. */
-const LOOKS = 8;
 
 // The responses choose paths on this machine, so every name is checked.
 const isFileName = (name: string): boolean => firstRecordOf(name) !== null;
 
-export type RemoteLogs = Pick<ReadAuditLogResponse, 'logs' | 'alarms' | 'problems'> & {
-  /** False for a KMS of 0.4, whose pages do not show that they come from the same process as this list. */
-  readonly hasId: boolean;
-};
+export type RemoteLogs = Pick<ReadAuditLogResponse, 'logs' | 'alarms' | 'problems'>;
 
 interface RemoteFile {
   readonly bytes: Buffer;
@@ -24,51 +19,16 @@ interface RemoteFile {
   readonly nextFile: string;
 }
 
-export const TOO_OLD = 'this KMS does not serve its audit log, which needs version 0.4';
-
-/** null for an admin port without Admin.ReadAuditLog. @throws CommandError */
-export async function fetchList(call: AdminCall, sign: boolean): Promise<RemoteLogs | null> {
-  try {
-    const list = withFields(await call(Admin.method.readAuditLog, { sign }, CALL_MS), 'logs', 'alarms', 'problems');
-    const hasNames = list.logs.every(({ firstFile, lastFile }) => isFileName(firstFile) && isFileName(lastFile));
-    if (!hasNames || !list.alarms.every(({ log }) => /^[0-9a-f]+$/.test(log))) throw malformed();
-    return { ...list, hasId: replicaOf(list) !== null };
-  } catch (error) {
-    if (error instanceof UnknownMethod) return null;
-    throw error;
-  }
+/** @throws CommandError */
+export async function fetchList(call: AdminCall, sign: boolean): Promise<RemoteLogs> {
+  const list = withFields(await call(Admin.method.readAuditLog, { sign }, CALL_MS), 'logs', 'alarms', 'problems');
+  const hasNames = list.logs.every(({ firstFile, lastFile }) => isFileName(firstFile) && isFileName(lastFile));
+  if (!hasNames || !list.alarms.every(({ log }) => /^[0-9a-f]+$/.test(log))) throw malformed();
+  return list;
 }
 
-/** Lists the logs again, on new connections, to find other KMSs behind the address. @throws OtherReplica, CommandError */
-export async function assertOneKms(call: AdminCall, { logs }: RemoteLogs): Promise<void> {
-  for (let look = 0; look < LOOKS; look++) {
-    const now = (await fetchList(call, false))?.logs ?? [];
-    if (!logs.every(({ log }) => now.some((other) => other.log === log))) throw new OtherReplica('the address');
-  }
-}
-
-/**
- * The bytes of a file from `from` on; none if the KMS lacks it.
- * @param known the saved bytes from there on, which need no further check if nothing else comes
- * @throws CommandError
- */
-export async function fetchFile(
-  call: AdminCall,
-  remote: RemoteLogs,
-  { rootEpoch, file, from }: { readonly rootEpoch: number; readonly file: string; readonly from: number },
-  known: Buffer | null = null,
-): Promise<RemoteFile> {
-  const reading = readPages(call, rootEpoch, file, from);
-  // A failure too may come from the pages of another KMS.
-  const isKnown = await reading.then(
-    ({ bytes }) => bytes.length > 0 && known?.equals(bytes) === true,
-    () => false,
-  );
-  if (!remote.hasId && !isKnown) await assertOneKms(call, remote);
-  return reading;
-}
-
-async function readPages(call: AdminCall, rootEpoch: number, file: string, from: number): Promise<RemoteFile> {
+/** The bytes of a file from `from` on; none if the KMS lacks it. @throws CommandError */
+export async function fetchFile(call: AdminCall, rootEpoch: number, file: string, from: number): Promise<RemoteFile> {
   const parts: Uint8Array[] = [];
   for (let offset = from; ;) {
     const page = await call(Admin.method.readAuditLog, { rootEpoch, file, offset }, CALL_MS);

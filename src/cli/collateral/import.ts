@@ -86,7 +86,7 @@ export async function importRevocations(
 ): Promise<Revocations> {
   const { sets, revocations } = await contentsOfDirectory(cacheDir, roots, { err: () => undefined });
   for (const list of seen.lists) revocations.add(list);
-  // Earlier releases kept revocations only in the sets, which an import replaces.
+  // A folder may have its revocations only in the sets, which an import replaces.
   for (const list of revocations.lists) await writeRevocationFile(cacheDir, list);
   if (sets.some(([, set]) => revocations.applyTo(set) !== set)) io.err(`added new revocations to ${cacheDir}`);
   return revocations;

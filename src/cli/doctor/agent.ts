@@ -2,8 +2,8 @@ import { resolve } from 'node:path';
 import { agentAddress, explainFolder } from '../../../sdk/typescript/src/agent-address.js';
 import { AgentConnection } from '../../../sdk/typescript/src/agent-connection.js';
 import { DstackClient } from '../../../sdk/typescript/src/index.js';
+import { DstackError } from '../../../sdk/typescript/src/dstack-error.js';
 import { kmsRootIn } from '../../attestation/event-log/kms-root.js';
-import { saysNoLookups, saysUnboundSession } from '../../client/released-sentences.js';
 import { messageChain } from '../../lib/errors/base.js';
 import { keySource } from '../agent-client/describe.js';
 import { shellWord } from '../shell-word.js';
@@ -29,7 +29,7 @@ export async function tryAgent(settings: Settings, timeoutMs: number): Promise<A
   try {
     version = await client.version().then(
       (answer) => answer.version,
-      // Older agents have no such method, and say so.
+      // Upstream's older agents have no such method, and say so.
       (error: unknown) => (OUTAGES.includes(codeOf(error)) ? Promise.reject(error) : null),
     );
     const info = await client.info();
@@ -84,12 +84,7 @@ function versionText(version: string | null): string {
 function outage(error: unknown, { endpoint, developmentCommand, developmentSocket }: Settings): Finding {
   const start = `Start ${developmentCommand ?? 'the guest agent, whose systemd unit is dstack-guest-agent'}`;
   const mend = (remedy: string, says?: string): Finding => failure('agent', error, remedy, says);
-  // An agent before 0.4 binds only by that setting, and passes the KMS's refusal on as text.
-  if (codeOf(error) === 'NOT_READY' && saysUnboundSession(error))
-    return mend(
-      "Set bind_session = true under [default.core.provisioning] in the agent's configuration, and restart it.",
-    );
-  if (codeOf(error) === 'NOT_READY' && saysNoLookups(error)) {
+  if (error instanceof DstackError && error.reason === 'NO_LOOKUPS') {
     const remedy =
       "A simulated agent asks no vendor's service. Under [default.core] in its configuration, set collateral_file to a file with the collateral of the KMS's machine, and restart it.";
     // No other repair helps this agent, so it does not count as waiting.

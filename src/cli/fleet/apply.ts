@@ -22,7 +22,6 @@ import {
 } from './machines/machines.js';
 import { metaOf } from './state/main-port.js';
 import { demandDeployed, describeAndList } from './machines/new-machines.js';
-import { portsShowDifferentLogs } from './older/release-0.4.js';
 import { observe, type Picture } from './state/picture.js';
 import {
   allowedKmsMeasurements,
@@ -190,8 +189,7 @@ async function adoptMachines({ fleet, without, say }: Run): Promise<void> {
 async function demandOneMachine(fleet: FleetFile, machine: Machine): Promise<void> {
   const { name, url, admin } = machine;
   const replica = await look(fleet, machine);
-  const isMixedUp = serves(replica) ? portsShowDifferentLogs(replica) : replica.code === 'OTHER_MACHINE';
-  if (!isMixedUp) return;
+  if (serves(replica) || replica.code !== 'OTHER_MACHINE') return;
   const text = `${name} is not adopted, since ${admin} is not the admin port of the KMS at ${url}. Correct the wrong address in ${fleet.path}, and repeat this command`;
   throw stoppedAt('OTHER_MACHINE', name, text);
 }

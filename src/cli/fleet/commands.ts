@@ -23,6 +23,7 @@ import { rotateLeakedApp } from './leak/rotate-leaked-app.js';
 import { revokeAfterLeak, rotateAfterLeak } from './leak/rotate-leaked.js';
 import { rotateRoot } from './rotation/rotate-root.js';
 import { refused, type Run, warn } from './run.js';
+import { migrateAppEpochs } from './state/app-epochs.js';
 import { status } from './status.js';
 
 export interface FleetOptions {
@@ -45,6 +46,7 @@ export async function statusFleet(options: FleetOptions, say: Run['say']): Promi
   const run = runOf(options, say);
   if (run.fleet.migration !== null)
     run.say(`Note: ${run.fleet.path} still has \`version\`. Any other fleet command migrates it.`);
+  await migrateAppEpochs(run.fleet);
   return status(run);
 }
 
@@ -116,6 +118,7 @@ async function runLocked(options: FleetOptions, say: Run['say'], procedure: Proc
   try {
     checkFleetFile(run);
     await saveMigration(run);
+    await migrateAppEpochs(run.fleet);
     const text = [...(await procedure(run)), ...leftOut];
     return { text, json: { done: true, text, findings: warnings } };
   } catch (thrown) {

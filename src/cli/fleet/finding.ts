@@ -81,7 +81,6 @@ export const CODES = {
   LOG_WENT_BACK: ['upkeep', 'inspect'],
   WARNING: ['upkeep', 'inspect'],
   BACKUP_DUE: ['upkeep', 'run'],
-  BACKUP_NEEDS_UPGRADE: ['upkeep', 'add-replicas'],
 
   NO_BACKUP: ['risk', 'inspect'],
   CONTROL_NOT_SAVED: ['risk', 'run'],

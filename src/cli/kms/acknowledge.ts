@@ -7,7 +7,7 @@ import { allowChecksWithoutBinding } from '../../lib/crypto/secp256k1-choice.js'
 import { CommandError } from '../../lib/errors/command-error.js';
 import { inCopy } from '../audit/copy-logs.js';
 import { onLog } from '../audit/log-directory.js';
-import { fetchList, type RemoteLogs, TOO_OLD } from '../audit/remote-logs.js';
+import { fetchList, type RemoteLogs } from '../audit/remote-logs.js';
 import { beginsBy, summarizeVerified, verifiedPart, verifyRest } from '../audit/verified-part.js';
 import type { CommandResult } from '../command-result.js';
 import type { AdminCall } from '../shared/admin/admin-client.js';
@@ -30,7 +30,6 @@ export async function acknowledge(
   { alarm, archived, clock }: AcknowledgeOptions,
 ): Promise<CommandResult> {
   const remote = await fetchList(call, false);
-  if (remote === null) throw new CommandError('REFUSED', TOO_OLD);
   if (archived !== undefined) return deleteArchived(call, archived, remote);
   if (alarm !== undefined) {
     await call(Admin.method.acknowledge, { alarm });

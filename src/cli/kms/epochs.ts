@@ -7,13 +7,12 @@ import { joinCredentials } from '../../kms/roots/join-credentials.js';
 import type { CommandResult } from '../command-result.js';
 import { table } from '../table.js';
 import type { AdminCall } from '../shared/admin/admin-client.js';
-import { sentJson, wasSent, withFields } from '../shared/admin/prpc-messages.js';
+import { sentJson, withFields } from '../shared/admin/prpc-messages.js';
 
 /** Milliseconds: these calls wait for evidence and the policy, and the KMS ends them a little earlier. */
 const CALL_MS = 35_000;
 /** A contract starts each epoch with empty allow lists. */
 const ENTRIES = '--os-image <hash> --mr-aggregated <hash> --kms-device <hash>';
-const UPGRADE = 'upgrade every replica to dstack-node 0.4 or later';
 
 export async function listEpochs(call: AdminCall): Promise<CommandResult> {
   return resultOf(await call(Admin.method.listRootEpochs, {}, CALL_MS));
@@ -29,13 +28,7 @@ export async function checkAppEpoch(call: AdminCall, appId: string): Promise<Com
 
 export async function createEpoch(call: AdminCall, replace: boolean, leaked = false): Promise<CommandResult> {
   if (!leaked) return resultOf(await call(Admin.method.createRootEpoch, { replace }, CALL_MS));
-  // An older KMS would ignore the field, and make a root that only seems to be safe.
-  const [first] = (await call(Admin.method.listRootEpochs, {}, CALL_MS)).epochs;
-  if (first === undefined || !wasSent(first, 'leaked'))
-    throw new CommandError('REFUSED', `this KMS cannot record a leak, so no root was made: ${UPGRADE}`);
   const answer = await call(Admin.method.createRootEpoch, { replace, leaked }, CALL_MS);
-  if (answer.epochs.at(-2)?.leaked !== true)
-    throw new CommandError('REFUSED', `the newest root does not record the leak, so do not register it: ${UPGRADE}`);
   // A repetition would make another root, so other problems do not fail this step.
   return { ...resultOf(answer), status: 0 };
 }

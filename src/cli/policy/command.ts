@@ -100,7 +100,7 @@ export async function allow(file: string | undefined, options: PolicyOptions): P
   );
 }
 
-/** A policy that a service of dstack-node 0.5 may read has no list of the versions from before a leak, but its fleet has. */
+/** A policy without revisions has no list of the versions from before a leak, but its fleet has. */
 function hasLeaked(hash: string, policy: PolicyDocument, entry: readonly string[], options: PolicyOptions): boolean {
   return (
     policy.lists([...entry, 'leak', 'composeHashes'], hash) ||

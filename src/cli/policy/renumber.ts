@@ -5,9 +5,6 @@ import { pathsOf, type PolicyOptions, usage } from './options.js';
 import { edit } from './run-edit.js';
 import { setRevision } from './edit.js';
 
-export const UNNUMBERED_READERS =
-  'a policy service, a command or a KMS of dstack-node 0.5 or earlier cannot read a file with a revision. Upgrade each one that reads this file itself';
-
 /** `dstack policy renumber`. */
 export async function renumber(options: PolicyOptions & { readonly after?: number }): Promise<CommandResult> {
   const { after } = options;
@@ -16,11 +13,9 @@ export async function renumber(options: PolicyOptions & { readonly after?: numbe
     throw usage(
       `a database numbers every edit by itself. After a restore, run \`dstack fleet status\`, which says whether to give --after. Without a fleet, follow ${RECOVERY_GUIDE}`,
     );
-  let wasUnnumbered = false;
   return edit(
     { ...options, policy: place, copy },
     (policy) => {
-      wasUnnumbered ||= policy.number === 0;
       setRevision(policy, Math.max(policy.number, after ?? 0) + 1);
       return [
         `The policy has revision ${policy.number}.`,
@@ -31,6 +26,6 @@ export async function renumber(options: PolicyOptions & { readonly after?: numbe
             ]),
       ];
     },
-    { givenUp: after, warn: () => (wasUnnumbered ? [UNNUMBERED_READERS] : []) },
+    { givenUp: after },
   );
 }

@@ -7,9 +7,6 @@ import type { PolicyDocument } from './document.js';
 import { changedLines, editFiles, type FileEdit, sizeWarnings } from './edit.js';
 import { pathsOf, policiesIn, type PolicyOptions } from './options.js';
 
-/** Matches the lines of `review` about fields that release 0.3 does not know. */
-const NEWER_FIELD = /^apps\.\w+\.(rootEpoch|leak)\b/;
-
 export const numbered = ({ number }: PolicyDocument): object => (number === 0 ? {} : { revision: number });
 
 interface EditExtras {
@@ -34,11 +31,6 @@ export async function edit(
   const beforeWrite = (edits: readonly FileEdit[]): void => {
     edits.forEach(assertNoFormerMaster);
     check?.(edits);
-    const [newer] = edits.flatMap(({ added }) => added).flatMap((line) => NEWER_FIELD.exec(line)?.[1] ?? []);
-    if (newer !== undefined)
-      process.stderr.write(
-        `Warning: a KMS of dstack-node 0.3 or earlier refuses every application whose entry has "${newer}". Upgrade all replicas that read this policy.\n`,
-      );
   };
   const edits = await editFiles(pathsOf(options), (policy, path) => notesOf.set(policy, change(policy, path)), {
     dryRun,

@@ -34,7 +34,7 @@ export async function fetchVariables(options: RunOptions, say: (line: string) =>
     variables.set(name, value);
   };
   for (const [variable, name] of key.map(readAssignment)) {
-    const { key: bytes, epochs } = await askKey(name, options, say);
+    const { key: bytes, epochs } = await askKey(name, options);
     add(keys, variable, Buffer.from(bytes).toString(keyEncoding));
     if (epochs !== null) say(`${variable} is the key of ${epochOptionsText(epochs)}`);
   }

@@ -4,7 +4,7 @@ import { setTimeout as sleep } from 'node:timers/promises';
 import { type AppKeys, epochsOf } from '../../client/app-keys.js';
 import { signerOfKeys, signerOfSealingKey } from '../../client/kms-anchors.js';
 import type { KmsClient } from '../../client/kms-client.js';
-import { saysNoSuchMethod } from '../../client/released-sentences.js';
+import { saysNoSuchMethod } from '../../client/upstream-sentences.js';
 import { Recent } from '../../lib/async/recent.js';
 import { backoff } from '../../lib/async/timing.js';
 import { hex } from '../../lib/encoding/hex.js';

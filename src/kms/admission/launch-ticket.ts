@@ -1,5 +1,5 @@
 import type { BootInfo } from '../../attestation/evidence/boot-info.js';
-import { saysInvalidTicket } from '../../client/released-sentences.js';
+import { saysInvalidTicket } from '../../client/upstream-sentences.js';
 import { sha256 } from '../../lib/crypto/sha256.js';
 import { hex } from '../../lib/encoding/hex.js';
 import { PolicyError } from '../../lib/errors/policy-error.js';

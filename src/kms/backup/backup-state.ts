@@ -1,6 +1,5 @@
-// What a backup holds besides keys (spec/backup.md section 1.1). The commands of 0.3 refuse another format version, and
-// drop members that they do not know. So the part that must not get lost is a stanza in each share: age skips it, those
-// commands pass it on, and the roots sign it with the header.
+// A backup holds a state besides its keys (spec/backup.md section 1.1). The part that must not get lost is a stanza in
+// each share: age skips it, and the roots sign it with the header.
 import { sha256 } from '../../lib/crypto/sha256.js';
 import { hex, readHex } from '../../lib/encoding/hex.js';
 import { FormatError } from '../../lib/errors/format-error.js';
@@ -28,6 +27,8 @@ export interface BackupState extends KmsState {
   readonly served: SentRecord;
   /** True when the member `served` was removed, and said more than the stanza does. */
   readonly isStripped: boolean;
+  /** True for a backup without the stanza, which reads as if only the first root had been served. */
+  readonly isUnknown?: true;
 }
 
 /** The arguments of each stanza, and the member `served`. */
@@ -43,12 +44,12 @@ export function writeState(
   return { stanzas, served };
 }
 
-/** Authentic once the signatures are verified. null for a backup from before 0.4. @throws FormatError */
-export function readState(backup: Backup): BackupState | null {
+/** Authentic once the signatures are verified. @throws FormatError */
+export function readState(backup: Backup): BackupState {
   const share = Buffer.from(backup.holders[0]?.share.replace(/^-----.*$/gm, '') ?? '', 'base64');
   const [, rootEpoch, oldest, hash, domain = ''] = STANZA.exec(share.toString('latin1')) ?? [];
-  if (hash === undefined) return null;
   const roots = hashesIn(backup);
+  if (hash === undefined) return { served: servedUpTo(roots, 0), domain: '', isStripped: false, isUnknown: true };
   const text =
     backup.served ??
     writeSentRecord({ ...servedUpTo(roots, Number(rootEpoch)), oldestRootEpoch: Number(oldest) }, roots);

@@ -70,6 +70,6 @@ export async function createBackup(
   const latestRootEpochHash = keyring.hashAt(latestRootEpoch) ?? '';
   await audit.appendBackup(peer, { id: backupId(backup), latestRootEpoch, latestRootEpochHash, ...policy });
   const warnings = [...ofPeers.warnings];
-  if (readState(backup)?.served.isPartial) warnings.push(PARTIAL_RECORD);
+  if (readState(backup).served.isPartial) warnings.push(PARTIAL_RECORD);
   return { backup: writeBackup(backup), problems: [...problems, ...ofPeers.problems], warnings };
 }

@@ -5,17 +5,17 @@ import { readOrThrow } from '../../lib/errors/format-error.js';
 import { invalidArgument, ServiceError } from '../../lib/errors/service-error.js';
 import type { Log } from '../../lib/log/log.js';
 import { assertAdmitsItself, type ReleaseGates } from '../authorization/release-gate.js';
-import { type SentRecord, servedUpTo } from '../epochs/served-record.js';
+import { type SentRecord } from '../epochs/served-record.js';
 import { checkDomain } from '../roots/domain.js';
 import { type AgeKey, generateAgeKey } from './age.js';
 import { authorizeRestore, type RestoreRules } from './authorize-restore.js';
 import { readBackup } from './backup-file.js';
-import { type BackupState, hashesIn, readState } from './backup-state.js';
+import { type BackupState, readState } from './backup-state.js';
 import type { BackupPolicy } from './holders.js';
 import { type BackedUpKeys, holderOfShare, openBackup } from './seal.js';
 import { decryptShare, restoreReportData } from './share-transport.js';
 import { backupId, verifyBackup } from './signatures.js';
-import { type Settings, settingsWarnings } from '../replicas/settings-digest.js';
+import { type Settings, settingsDigest, settingsWarnings } from '../replicas/settings-digest.js';
 
 /** Reached only with backups that someone forged with a leaked root. */
 const MAX_SHARES = 256;
@@ -55,11 +55,14 @@ export interface RestoreProgress {
   readonly warnings?: string[];
 }
 
+/** A backup whose digest of settings lacks this one was made by a KMS that named no projects. */
+const IMPLIED_SETTINGS = settingsDigest(new Map([['core.gcp_projects', '']]));
+
 interface HeldShare {
   readonly backupId: string;
   readonly name: string;
   readonly share: Uint8Array;
-  readonly state: BackupState | null;
+  readonly state: BackupState;
 }
 
 /**
@@ -112,10 +115,11 @@ export class Restore {
       const otherHolders = all.filter((entry) => entry.backupId !== id).map(({ name }) => name);
       if (held.length < backup.threshold) return { holders, otherHolders, restored: false };
       // One holder who sends the whole file is enough.
-      const state = held.find((entry) => entry.state?.isStripped === false)?.state ?? readState(backup);
-      const served = state?.served ?? servedUpTo(hashesIn(backup), 0);
+      const state = held.find((entry) => !entry.state.isStripped)?.state ?? readState(backup);
+      const { served } = state;
       const warnings = differences(state, { domain, named, newest: backup.roots.length - 1 });
-      warnings.push(...settingsWarnings(this.#options.settings, state?.settings, 'the one that made the backup'));
+      const settings = state.settings && Buffer.concat([IMPLIED_SETTINGS, state.settings]);
+      warnings.push(...settingsWarnings(this.#options.settings, settings, 'the one that made the backup'));
       const keys = await openBackup(
         backup,
         held.map((entry) => entry.share),
@@ -150,19 +154,17 @@ export class Restore {
 
 /** `named` is the current root epoch by the policy, and `newest` the last one in the backup. */
 function differences(
-  state: BackupState | null,
+  state: BackupState,
   { domain, named, newest }: { readonly domain: string; readonly named: number; readonly newest: number },
 ): string[] {
-  if (state === null)
+  if (state.isUnknown)
     return newest > named
       ? [
-          `the backup is from before 0.4, and does not say whether root epoch ${newest} was served: check that the policy, which names epoch ${named}, is the newest`,
+          `the backup has no record of served epochs, so it does not say whether root epoch ${newest} was served: check that the policy, which names epoch ${named}, is the newest`,
         ]
       : [];
   const { served, isStripped } = state;
-  const cause = isStripped
-    ? 'they were removed from the file, as `dstack kms restore` before 0.4 does'
-    : 'there were too many';
+  const cause = isStripped ? 'they were removed from the file' : 'there were too many';
   return [
     served.rootEpoch > named &&
       `the policy names root epoch ${named}, and epoch ${served.rootEpoch} was served before the backup: the KMS releases nothing under this policy`,

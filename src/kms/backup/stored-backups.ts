@@ -69,7 +69,7 @@ export class StoredBackups {
     const receipt = this.#receipts[latestRootEpoch];
     if (receipt === undefined) throw refuse('has no root of this KMS');
     readOrThrow(() => verifyBackup(backup, null), refuse);
-    if (readState(backup)?.isStripped) throw refuse('has lost its record of served epochs');
+    if (readState(backup).isStripped) throw refuse('has lost its record of served epochs');
     if (!hasHolders(backup, policy))
       throw refuse('is not for the holders and the threshold in core.backup of this KMS');
     return { id: backupId(backup), latestRootEpoch, receipt };

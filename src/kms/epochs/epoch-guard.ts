@@ -92,8 +92,8 @@ export class EpochGuard {
   async published(keyring: Keyring, policy: AppAuthorizer, appId: string, sender: string): Promise<number> {
     const { served, peers } = this.#services;
     const named = await appEpochsBy(policy, appId, sender);
-    // The epoch is recorded here too, because a peer of dstack-node 0.4 announces a new epoch by asking for this key. A
-    // contract ('monotonic') cannot go back, so its epoch need not be recorded here.
+    // The epoch is recorded here too, because peers compare their epochs by asking for this key. A contract
+    // ('monotonic') cannot go back, so its epoch need not be recorded here.
     if (policy.epochSource.kind !== 'monotonic' && served.appEpochs.size < MAX_ASKED_APPS)
       await this.record(keyring, [[appId, named]]).catch(() => undefined);
     await peers.settled(appId);

@@ -18,7 +18,7 @@ export interface EpochReport {
   readonly problems: string[];
   /** Applications that an activation would strand, or that stay on a leaked root. They fail no step of this KMS. */
   readonly applicationProblems: string[];
-  /** Those of them that only may apply. They are in `notes` too, for commands before 0.4. */
+  /** Those of them that only may apply. */
   readonly doubts: string[];
   /** Worth knowing, and no reason to stop. */
   readonly notes: string[];

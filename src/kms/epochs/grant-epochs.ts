@@ -180,13 +180,13 @@ function assertTrustsSafeRoot(request: EpochRequest, firstSafe: number): void {
     );
   if (!sessionBound)
     throw sessionNotBound(
-      'a root has leaked, and this evidence may predate the leak. Call with the agent or client of dstack-node 0.4 or later, which bind their sessions',
+      'a root has leaked, and this evidence may predate the leak. Call with the agent or client of dstack-node, which bind their sessions',
     );
   // A certificate may be requested for a key that derives from the leaked root, so its caller must name the root that
   // it trusts. A request for keys need not, since it gets keys that derive from the new root.
   if (operation === 'app_get_cert' && trustedRoot === undefined)
     throw keysLeakedError(
-      'a root has leaked, and this caller does not say which root it trusts: deploy it with the agent or client of dstack-node 0.4 or later, and the new root as its pin',
+      'a root has leaked, and this caller does not say which root it trusts: deploy it with the agent or client of dstack-node, and the new root as its pin',
     );
 }
 
@@ -198,7 +198,7 @@ function assertTrustsSafeRoot(request: EpochRequest, firstSafe: number): void {
 function assertEvidenceIsNotReplayed({ sessionBound = false }: EpochRequest, boot: BootState): void {
   if (boot.isMeasured && boot.stage === 'running' && !sessionBound)
     throw sessionNotBound(
-      'keys of this application have leaked, and this evidence may predate the leak. From a running program, call with the agent or client of dstack-node 0.4 or later. If a booting guest gets this, seal its variables again',
+      'keys of this application have leaked, and this evidence may predate the leak. From a running program, call with the agent or client of dstack-node. If a booting guest gets this, seal its variables again',
     );
 }
 

@@ -1,5 +1,5 @@
 import type { BootInfo } from '../../attestation/evidence/boot-info.js';
-import { saysDeviceNotListed } from '../../client/released-sentences.js';
+import { saysDeviceNotListed } from '../../client/upstream-sentences.js';
 import { PolicyError } from '../../lib/errors/policy-error.js';
 import type { KeyEpochs, PolicyAdvice, PolicyChange, WantedEpochs } from '../authorization/app-authorizer.js';
 

@@ -1,6 +1,6 @@
 // A cloud moves a machine to another host by itself. The policy's reason then says neither which device that is, nor what to do.
 import type { BootInfo } from '../../attestation/evidence/boot-info.js';
-import { saysDeviceNotListed } from '../../client/released-sentences.js';
+import { saysDeviceNotListed } from '../../client/upstream-sentences.js';
 import { PolicyError } from '../../lib/errors/policy-error.js';
 import { type AppAuthorizer, forwardingTo } from '../authorization/app-authorizer.js';
 

@@ -11,11 +11,8 @@ import { applicationRoot } from '../epochs/grant-epochs.js';
 import { writeLeakNotice } from '../epochs/app-leak.js';
 import type { AppRecord } from '../keys/stored-epochs.js';
 
-/** `unconfirmed`: a peer before 0.5 has yet to be heard. `uncompared`: a peer has given no valid answer. */
-export type PeerDoubts = Readonly<{ unconfirmed?: true; uncompared?: true }>;
-
 /** The public key that an application's environment variables are encrypted to, signed by the root. */
-export interface EnvEncryptKey extends PeerDoubts {
+export interface EnvEncryptKey {
   /** X25519, 32 bytes. */
   readonly publicKey: Uint8Array;
   /** 65 bytes. */
@@ -26,6 +23,8 @@ export interface EnvEncryptKey extends PeerDoubts {
   readonly signatureV1: Uint8Array;
   /** Its root or its app epoch has leaked. */
   readonly leaked?: true;
+  /** A peer has given no valid answer. */
+  readonly uncompared?: true;
 }
 
 /** The same for sealed environments, the format since dstack 0.6.4. */
@@ -36,14 +35,14 @@ export interface SealedEnvKey extends Omit<EnvEncryptKey, 'signatureV1'>, KeyEpo
   readonly superseded?: true;
 }
 
-type Records = Readonly<{ own: AppRecord; ofPeers: AppRecord; doubts: PeerDoubts }>;
+type Records = Readonly<{ own: AppRecord; ofPeers: AppRecord; isUncompared: boolean }>;
 
 export interface EnvEncryptKeyDependencies {
   readonly self: SelfAuthorization;
   readonly authorizer: Pick<AppAuthorizer, 'appEpoch' | 'appRootEpoch'>;
   readonly keyring: Keyring;
   /** This KMS's record of an application, and the part of its peers' records that binds it. */
-  readonly recordsOf: (appId: string, sender: string) => Promise<Records>;
+  readonly recordsOf: (appId: string) => Promise<Records>;
   /** Unix seconds. */
   readonly clock: () => number;
 }
@@ -70,7 +69,7 @@ export class EnvEncryptKeys {
    */
   async get(appId: Uint8Array, sender: string, shownRoot?: number): Promise<EnvEncryptKey> {
     const { rootEpoch, appEpoch } = await this.#epochs(appId, sender, shownRoot);
-    const { ofPeers, doubts } = await this.#dependencies.recordsOf(hex(appId), sender);
+    const { ofPeers, isUncompared } = await this.#dependencies.recordsOf(hex(appId));
     if (appEpoch > 0 || ofPeers.appEpoch > 0 || ofPeers.leak) throw invalidArgument(NO_LEGACY_KEY);
     const { deriver, k256 } = this.#dependencies.keyring.at(rootEpoch);
     const { publicKey } = deriver.environment(appId, 0);
@@ -83,7 +82,7 @@ export class EnvEncryptKeys {
       ),
       timestamp,
       signatureV1: signMessage(k256, prefix, appId, timestamped(timestamp, publicKey)),
-      ...this.#warnings(rootEpoch, doubts),
+      ...this.#warnings(rootEpoch, isUncompared),
     };
   }
 
@@ -96,7 +95,7 @@ export class EnvEncryptKeys {
     const timestamp = BigInt(Math.floor(this.#dependencies.clock()));
     const message = Buffer.concat([uint32(rootEpoch), uint32(appEpoch), publicKey, uint64(timestamp)]);
     const signature = signMessage(k256, SIGNED_MESSAGE_PREFIX.sealedEnvKey, appId, message);
-    const { own, ofPeers, doubts } = await recordsOf(hex(appId), sender);
+    const { own, ofPeers, isUncompared } = await recordsOf(hex(appId));
     const hasAppLeaked = [own, ofPeers].some(({ leak }) => leak !== undefined && appEpoch <= leak.appEpoch);
     return {
       publicKey,
@@ -106,7 +105,7 @@ export class EnvEncryptKeys {
       appEpoch,
       ...(own.leak && { leakNotice: writeLeakNotice(own.leak, keyring.current, signature) }),
       ...(appEpoch < ofPeers.appEpoch && { superseded: true }),
-      ...this.#warnings(rootEpoch, doubts, hasAppLeaked),
+      ...this.#warnings(rootEpoch, isUncompared, hasAppLeaked),
     };
   }
 
@@ -122,8 +121,12 @@ export class EnvEncryptKeys {
   }
 
   /** The key is still given, because agents and replicas read epochs from it. */
-  #warnings(rootEpoch: number, doubts: PeerDoubts, hasAppLeaked = false): PeerDoubts & { leaked?: true } {
+  #warnings(
+    rootEpoch: number,
+    isUncompared: boolean,
+    hasAppLeaked = false,
+  ): Pick<EnvEncryptKey, 'leaked' | 'uncompared'> {
     const hasLeaked = hasAppLeaked || rootEpoch < this.#dependencies.keyring.firstSafeEpoch();
-    return { ...(hasLeaked && { leaked: true }), ...doubts };
+    return { ...(hasLeaked && { leaked: true }), ...(isUncompared && { uncompared: true }) };
   }
 }

@@ -68,10 +68,10 @@ export async function releaseKmsKeys(
   const admission = newest === keyring.currentEpoch ? forCurrent : await admitFor(newest);
   handover.assertOpen(listener);
   const followsLeak = keyring.firstSafeEpoch(newest) > 0;
-  // An older KMS would give the keys of this root to callers from before the leak.
+  // Upstream's KMS would give the keys of this root to callers from before the leak.
   if (followsLeak && !knowsLeakMark)
     throw invalidArgument(
-      'a root that was made after a leak goes only to a KMS that knows its rules: upgrade the KMS that asks to dstack-node 0.4 or later',
+      'a root that was made after a leak goes only to a KMS that knows its rules: the KMS that asks must be dstack-node',
     );
   // The admin token may have leaked with the keys.
   if (followsLeak && !sessionBound)

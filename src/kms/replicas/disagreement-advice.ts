@@ -1,5 +1,4 @@
 // The sentences about peers in reports, readiness and the log. Nothing here decides anything.
-// Each begins with the peer's URL and a space, because the fleet commands of dstack-node 0.4 find the peer that way.
 import type { Disagreement, OtherRootEpoch } from './disagreements.js';
 
 /** Why a peer's epochs were not compared. */
@@ -51,7 +50,7 @@ export function describeUnlistedLeaks(url: string): string {
 export function describeUnconfirmedLeak(url: string): string {
   return [
     `${url} has not confirmed the leak, so it may still give out the leaked keys, and this KMS might not block application versions that got their keys only from that replica`,
-    'Allow no version from before the leak, and repeat this check when a replica of dstack-node 0.5 or later answers at that URL. A URL that leads to this KMS or to another peer confirms nothing',
+    'Allow no version from before the leak, and repeat this check when a replica answers at that URL. A URL that leads to this KMS or to another peer confirms nothing',
     'If that replica is retired, remove its URL from core.audit.peers',
     'In a fleet, you cannot remove that URL, so this message remains. There, record each leak once with `dstack fleet rotate --leaked --app <id>`, which reads the logs of retired replicas',
     'Do not record the same leak again, since that also blocks the versions that you have allowed since',
@@ -80,8 +79,6 @@ function rootEpochAdvice({ cause, isAfterLeak }: OtherRootEpoch): string {
       return `This KMS lacks the later root: ${GIVE_NEWEST_POLICY}, and ${RUN_FETCH} here. ${UNLESS_THIEF}`;
     case 'root missing there':
       return `That replica lacks the later root: ${GIVE_NEWEST_POLICY}, and ${RUN_FETCH} there`;
-    case 'root may be missing there':
-      return `That replica may lack the later root: ${GIVE_NEWEST_POLICY}. If that replica lacks the root, also ${RUN_FETCH} there`;
     case 'leaked there':
       return `The root of that replica has leaked: replace that replica with a new machine, as in docs/guides/adding-a-replica.md. Only if the thief never had access to the old machine, you can instead ${GIVE_NEWEST_POLICY}, and ${RUN_FETCH} on that machine`;
   }

@@ -22,7 +22,7 @@ export interface OtherRootEpoch {
   readonly kind: 'other root epoch';
   readonly theirs: number;
   readonly own: number;
-  readonly cause: 'policy' | 'root missing here' | 'root missing there' | 'root may be missing there' | 'leaked there';
+  readonly cause: 'policy' | 'root missing here' | 'root missing there' | 'leaked there';
   readonly isAfterLeak: boolean;
 }
 
@@ -165,13 +165,11 @@ function whyThisKmsIsBehind(keyring: Keyring, peer: PeerState): OtherRootEpoch['
 
 /**
  * Says why a peer serves an earlier root. If it holds the current root of this KMS, the cause is its policy. Otherwise
- * it serves a leaked root, or merely lacks the current one. That is uncertain for a peer before dstack-node 0.4, which
- * does not list the roots that it holds.
+ * it serves a leaked root, or merely lacks the current one.
  */
 function whyPeerIsBehind(keyring: Keyring, peer: PeerState): OtherRootEpoch['cause'] {
   const { currentEpoch } = keyring;
   if (peer.held[currentEpoch] === keyring.hashAt(currentEpoch)) return 'policy';
   const servesLeakedRoot = peer.roots.length - 1 < keyring.firstSafeEpoch(currentEpoch);
-  if (servesLeakedRoot) return 'leaked there';
-  return peer.held.length === 0 ? 'root may be missing there' : 'root missing there';
+  return servesLeakedRoot ? 'leaked there' : 'root missing there';
 }

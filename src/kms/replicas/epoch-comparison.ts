@@ -30,7 +30,6 @@ import {
 import type { EpochExchange } from './epoch-exchange.js';
 import type { Peer } from './peer.js';
 import { readPeerState } from './peer-state.js';
-import { describeOldPeer, oldPeerObstacle } from './peers-before-0-4.js';
 
 /** One peer is asked about this many applications in one round. */
 const APPS_PER_ROUND = 8;
@@ -143,27 +142,14 @@ export class EpochComparison {
     return found === undefined ? null : describeDisagreement(found.url, found.disagreement);
   }
 
-  /**
-   * Finds the peers that could not follow a rotation to the roots that the policy registers. Such a peer is a problem.
-   * A peer that is too old to say whether it holds the next root gets only a note.
-   */
-  unprepared(registry: CurrentRoot): { readonly problems: EpochFinding[]; readonly notes: string[] } {
+  /** Finds the peers that lack the next root that the policy registers, and so could not follow its activation. */
+  unprepared(registry: CurrentRoot): EpochFinding[] {
     const keyring = this.#options.keyring();
     const next = keyring.newestRegistered(registry);
-    const problems: EpochFinding[] = [];
-    const notes: string[] = [];
-    for (const [url, heldHashes] of this.#heldHashesByPeer) {
-      const isBefore04 = heldHashes.length === 0;
-      if (isBefore04) {
-        const obstacle = oldPeerObstacle(keyring, registry);
-        if (obstacle === 'next root unknown') notes.push(describeOldPeer(url, obstacle, next));
-        else if (obstacle !== null)
-          problems.push({ code: 'PEER', peer: url, text: describeOldPeer(url, obstacle, next) });
-      } else if (next > keyring.currentEpoch && heldHashes[next] !== keyring.hashAt(next)) {
-        problems.push({ code: 'PEER', peer: url, text: describeMissingRoot(url, next) });
-      }
-    }
-    return { problems, notes };
+    if (next <= keyring.currentEpoch) return [];
+    return [...this.#heldHashesByPeer]
+      .filter(([, heldHashes]) => heldHashes[next] !== keyring.hashAt(next))
+      .map(([url]) => ({ code: 'PEER', peer: url, text: describeMissingRoot(url, next) }));
   }
 
   /** Runs a round for an administrator, who may name an application. Never rejects. */
@@ -287,7 +273,7 @@ export class EpochComparison {
 
   /**
    * Chooses the few applications that a peer is asked about in this round. First come those that the last round has
-   * reported, then those whose records differ, and then, in a thorough round or for an older peer, all others.
+   * reported, then those whose records differ, and then, in a thorough round, all others.
    */
   #chooseAppsToAsk(peer: Peer, { isThorough, lastCompared }: Round): readonly string[] {
     if (peer.state === 'unasked') return [];
@@ -299,8 +285,7 @@ export class EpochComparison {
       .filter((appId) => apps.isInPolicy(appId));
     const exchangedApps = peer.state === 'current' ? [...served.journal, ...peer.records.keys()] : [];
     const differing = exchangedApps.filter((appId) => this.#recordsDiffer(peer, appId) && apps.isInPolicy(appId));
-    // A peer before dstack-node 0.5 exchanges no records, so only a question can show a difference.
-    const others = peer.state === 'older' || isThorough ? apps.appIds : [];
+    const others = isThorough ? apps.appIds : [];
     const chosen = new Set([...reportedLastTime, ...longestAgoFirst(differing), ...longestAgoFirst(others)]);
     return [...chosen].slice(0, APPS_PER_ROUND);
   }
@@ -333,11 +318,10 @@ export class EpochComparison {
   async #compareApp(peer: Peer, appId: string): Promise<Disagreement | null> {
     const { exchange, epochsOf } = this.#options;
     this.#lastCompared.set(appId, this.#roundNumber);
-    const [theirs, own] = await Promise.all([exchange.questions.ask(peer, appId, 0), epochsOf(appId)]);
+    const [theirs, own] = await Promise.all([exchange.questions.ask(peer, appId), epochsOf(appId)]);
     // The question may just have made the peer record a leak. This KMS then updates its copy of the peer's record,
     // because a report needs the versions that the leak blocks.
-    if (peer.state !== 'unasked' && differ(theirs, peer.records.get(appId)))
-      await (peer.state === 'older' ? exchange.questions.olderPeers.update(peer, appId) : peer.hurry());
+    if (peer.state !== 'unasked' && differ(theirs, peer.records.get(appId))) await peer.hurry();
     return compareApp(appId, theirs, own);
   }
 

@@ -5,7 +5,6 @@ import { equalBytes } from '../../lib/encoding/bytes.js';
 import { ServiceError } from '../../lib/errors/service-error.js';
 import type { Log } from '../../lib/log/log.js';
 import type { NamedEpochs } from '../authorization/app-authorizer.js';
-import type { PeerDoubts } from '../release/env-encrypt-key.js';
 import type { AppLeak, AppRecord } from '../keys/stored-epochs.js';
 import type { VersionSearch } from '../epochs/app-leak.js';
 import type { PeerRecords } from '../epochs/epoch-guard.js';
@@ -126,9 +125,8 @@ export class EpochExchange implements PeerRecords {
   async settled(appId: string, named?: NamedEpochs): Promise<void> {
     await this.start();
     if (named === undefined) return;
-    // The regular exchange can miss a leak at a peer before dstack-node 0.5, and at one whose policy service lists
-    // none.
-    const toAsk = this.peers.filter((peer) => peer.state === 'older' || this.mayHideLeaks(peer));
+    // The regular exchange can miss a leak at a peer whose policy service lists none.
+    const toAsk = this.peers.filter((peer) => this.mayHideLeaks(peer));
     const toTell = this.peers.filter((peer) => peer.state === 'current' && peer.lacksChangeOf(appId));
     const waits: Promise<unknown>[] = toTell.map((peer) => peer.hurry());
     if (toAsk.length > 0) waits.push(this.questions.beforeRelease(toAsk, appId, named));
@@ -137,16 +135,12 @@ export class EpochExchange implements PeerRecords {
   }
 
   /**
-   * Returns the doubts that go with an application's sealing key: whether a peer has yet to answer, or could not be
-   * compared. Such a peer may know of a later epoch or a leak. Only peers before dstack-node 0.5 are asked now.
-   * @param sender the address of the caller who wants the sealing key
+   * True if a peer could not be compared, and so may know of a later epoch or a leak. Call it before an application's
+   * sealing key is given out, because it also stores the leads that refuse that application.
    */
-  async confirmForSealing(appId: string, sender: string): Promise<PeerDoubts> {
-    const older = this.peers.filter(({ state }) => state === 'older');
-    const doubts = older.length > 0 ? await this.questions.olderPeers.beforeSealing(older, appId, sender) : {};
+  async isUncomparedForSealing(appId: string): Promise<boolean> {
     await this.#storeLeadsIfTheyRefuse(appId);
-    const uncompared = this.peers.some((peer) => peer.isMissingAmong(this.peers) || this.mayHideLeaks(peer));
-    return { ...doubts, ...(uncompared && { uncompared }) };
+    return this.peers.some((peer) => peer.isMissingAmong(this.peers) || this.mayHideLeaks(peer));
   }
 
   /**
@@ -203,11 +197,11 @@ export class EpochExchange implements PeerRecords {
   }
 
   /**
-   * Calls the unreachable and the older peers again soon. This is done when a caller does not know this process's
-   * journal, because that caller may be one of them, just restarted or upgraded.
+   * Calls the unreachable peers again soon. This is done when a caller does not know this process's
+   * journal, because that caller may be one of them, just restarted.
    */
   #retryPeers(): void {
-    for (const peer of this.peers) if (peer.isUnreachable || peer.state === 'older') void peer.hurry();
+    for (const peer of this.peers) if (peer.isUnreachable) void peer.hurry();
   }
 
   /**

@@ -1,6 +1,5 @@
 import type { KmsMethod, RequestOf, ResponseOf } from '../../client/messages.js';
 import { createKmsCall, type KeptConnection, type KmsCallOptions } from '../../client/kms-call.js';
-import { checkReplica } from '../../client/kms-server-trust.js';
 
 /** One call may take this many milliseconds. A backup waits for the peers, and its command gives up after ten seconds. */
 export const PEER_PATIENCE_MS = 4_000;
@@ -9,16 +8,10 @@ export const PEER_PATIENCE_MS = 4_000;
 export interface PeerLink {
   readonly url: string;
   /**
-   * Calls on a new connection, which by default does not authenticate the peer.
+   * Calls on a new connection, which does not authenticate the peer.
    * @param askedRoot the SPKI of the root that the peer should show; by default its current one
-   * @param isBound true to demand that the peer is a KMS under `askedRoot`, and proves the TLS session
    */
-  call<Name extends KmsMethod>(
-    method: Name,
-    body: RequestOf<Name>,
-    askedRoot?: Uint8Array,
-    isBound?: boolean,
-  ): Promise<ResponseOf<Name>>;
+  call<Name extends KmsMethod>(method: Name, body: RequestOf<Name>, askedRoot?: Uint8Array): Promise<ResponseOf<Name>>;
   /** Calls on a connection that is kept open. Only one such call may be under way. */
   exchange(body: RequestOf<'ExchangeEpochs'>): Promise<ResponseOf<'ExchangeEpochs'>>;
   /** Closes the kept connection. Behind a load balancer, the next one may lead to another replica. */
@@ -27,8 +20,6 @@ export interface PeerLink {
 
 interface SendOptions {
   readonly askedRoot?: Uint8Array | undefined;
-  /** True to check that the peer is a KMS under `askedRoot`, and to bind the session. */
-  readonly bind?: boolean;
   /** The connection to reuse. Without it, the call gets a new one. */
   readonly keep?: KeptConnection;
 }
@@ -41,11 +32,10 @@ export function peerLink(options: KmsCallOptions, stopped: AbortSignal): PeerLin
   const send = async <Name extends KmsMethod>(
     method: Name,
     body: RequestOf<Name>,
-    { askedRoot, bind = false, keep }: SendOptions,
+    { askedRoot, keep }: SendOptions,
   ): Promise<ResponseOf<Name>> => {
     stopped.throwIfAborted();
-    const check = async (der: Uint8Array) => (bind && askedRoot ? checkReplica(der, askedRoot, options) : null);
-    const session = { trust: { rootPem: null, check }, client: null, bind, keep };
+    const session = { trust: { rootPem: null, check: async () => null }, client: null, bind: false, keep };
     // `AbortSignal.any` is avoided, because it leaves an entry in `stopped` for each call until a full garbage
     // collection.
     const deadline = new AbortController();
@@ -63,7 +53,7 @@ export function peerLink(options: KmsCallOptions, stopped: AbortSignal): PeerLin
   stopped.addEventListener('abort', hangUp);
   return {
     url: options.url,
-    call: (method, body, askedRoot, bind = false) => send(method, body, { askedRoot, bind }),
+    call: (method, body, askedRoot) => send(method, body, { askedRoot }),
     exchange: (body) => send('ExchangeEpochs', body, { keep: kept }),
     hangUp,
   };

@@ -13,11 +13,11 @@ export interface PeerState {
   readonly roots: readonly string[];
   /** The public key of the root that it served as the next epoch before a rollback, if it did. */
   readonly rolledBack: string | undefined;
-  /** The chain hash of each root that it holds, a pending one too. Peers before dstack-node 0.4 show none. */
+  /** The chain hash of each root that it holds, a pending one too. Upstream dstack shows none. */
   readonly held: readonly string[];
   /** Canonical text of `core.backup`; "" when backups are off. */
   readonly holders: string;
-  /** null from upstream dstack, and from peers before dstack-node 0.4. */
+  /** null from upstream dstack. */
   readonly digests: { readonly policy: string; readonly settings: Uint8Array } | null;
   readonly backupReceipt: string;
 }
@@ -87,7 +87,7 @@ export function compareWithPeer({ roots, settings, policyDigest }: OwnState, pee
   if (peer.digests === null)
     return {
       differences: lackedEpoch(roots, peer) === null ? [] : ['roots'],
-      notCompared: 'it is upstream dstack, or older than dstack-node 0.4',
+      notCompared: 'it is upstream dstack',
     };
   const hasBothDigests = policyDigest !== '' && peer.digests.policy !== '';
   const differences: string[] = [];

@@ -3,7 +3,6 @@
 // *exchange*, this KMS and a peer send each other the journal entries that the other side has not had yet.
 import { setImmediate as nextTurn, setTimeout as delay } from 'node:timers/promises';
 import type { ResponseOf } from '../../client/messages.js';
-import { saysNoSuchMethod } from '../../client/released-sentences.js';
 import { oneAtATime } from '../../lib/async/one-at-a-time.js';
 import { withTimeLimit } from '../../lib/async/time-limit.js';
 import { equalBytes } from '../../lib/encoding/bytes.js';
@@ -43,15 +42,10 @@ const NO_JOURNAL: Uint8Array = new Uint8Array();
 export interface PeerRecord extends AppRecord {
   /** The name of the journal that has shown it, hex. */
   readonly journal?: string;
-  /** When the peer signed it, in Unix seconds. Only answers of older peers have this. */
-  readonly signedAt?: number;
 }
 
 /** What a peer has signed about one application. */
-export interface PeerAnswer extends KeyEpochs, AppRecord {
-  /** Unix seconds. */
-  readonly signedAt: number;
-}
+export type PeerAnswer = KeyEpochs & AppRecord;
 
 /** How far this KMS and a peer have read each other's journal. */
 interface Cursor {
@@ -76,8 +70,6 @@ export type ExchangeState =
   | 'current'
   /** The last exchange has failed. */
   | 'unreachable'
-  /** The peer has no ExchangeEpochs; see peers-before-0-5.ts. */
-  | 'older'
   /** The URL has led to this KMS itself. */
   | 'self';
 
@@ -101,7 +93,7 @@ export class Peer {
   /** A counter that grows when one of `records` changes. */
   changes = 0;
   state: ExchangeState = 'unasked';
-  /** Exchanges and questions that got no valid answer. */
+  /** Exchanges that got no valid answer. */
   failures = 0;
   /** Names the peer's policy if its policy service cannot list leaks. Otherwise "". */
   unlistedPolicy = '';
@@ -143,11 +135,10 @@ export class Peer {
 
   /**
    * True if a rollback that is confirmed at the peer would also lower this KMS's copy of the peer's record. That holds
-   * while the process that has shown the record still answers, and always for a peer before dstack-node 0.5. In other
+   * while the process that has shown the record still answers. In other
    * cases, an administrator must confirm the rollback on this KMS, which calls `forget`.
    */
   canTakeBack(appId: string): boolean {
-    if (this.state === 'older') return true;
     return this.state === 'current' && this.records.get(appId)?.journal === hex(this.#cursor.journal);
   }
 
@@ -170,7 +161,7 @@ export class Peer {
       if (this.#options.stopped.aborted) return;
       if (this.state === 'unasked') this.state = 'asked';
       await this.#exchangeAllPages().catch((error: unknown) => this.#noteFailure(error));
-      if (this.state === 'current' || this.state === 'older') this.#answeredAt = performance.now();
+      if (this.state === 'current') this.#answeredAt = performance.now();
       this.#timer = setTimeout(() => void this.exchange(), this.#pauseMs()).unref();
     });
     return this.#queuedExchange;
@@ -228,10 +219,9 @@ export class Peer {
 
   /**
    * The pause before the next exchange. It grows with the time since the peer's last answer, because a peer that stays
-   * unreachable may be retired. A peer that is too old for exchanges gets the longest pause.
+   * unreachable may be retired.
    */
   #pauseMs(): number {
-    if (this.state === 'older') return PAUSE_MS.longest;
     const sinceLastAnswer = performance.now() - this.#answeredAt;
     return Math.min(PAUSE_MS.longest, Math.max(PAUSE_MS.usual, sinceLastAnswer / 10));
   }
@@ -327,19 +317,9 @@ export class Peer {
     setTimeout(() => void this.#oneAtATime(rewind), SECOND_SEARCH_MS).unref();
   }
 
-  /**
-   * Sets `state` after a failed exchange: 'older' if the peer has no ExchangeEpochs, and 'unreachable' otherwise. Only
-   * the first of several failures in a row is logged.
-   */
+  /** Only the first of several failures in a row is logged. */
   #noteFailure(error: unknown): void {
-    const { stopped, keyring, log } = this.#options;
-    if (saysNoSuchMethod(error, 'ExchangeEpochs')) {
-      this.state = 'older';
-      // From now on, questions about single applications write `records`. If the peer is upgraded later, its journal
-      // must therefore be read from the start.
-      this.#cursor = cursorAtStart(keyring().currentEpoch, NO_JOURNAL);
-      return;
-    }
+    const { stopped, log } = this.#options;
     const wasUnreachable = this.state === 'unreachable';
     this.state = 'unreachable';
     this.failures++;

@@ -2,7 +2,6 @@
 // It is short because it must fit into a share of a backup.
 import { sha256 } from '../../lib/crypto/sha256.js';
 import { hex } from '../../lib/encoding/hex.js';
-import { SETTINGS_BEFORE_0_6 } from './peers-before-0-6.js';
 
 const NAME_BYTES = 3;
 const VALUE_BYTES = 6;
@@ -30,12 +29,9 @@ export function differingSettings(own: Settings, digest: Uint8Array): string[] {
   return differing;
 }
 
-/** Maps the hash of each name to the hash of its value, both in hex. */
+/** Maps the hash of each name to the hash of its value, both in hex. Of two entries for a name, the later counts. */
 function readDigest(digest: Uint8Array): ReadonlyMap<string, string> {
   const entries = new Map<string, string>();
-  if (digest.length === 0) return entries;
-  // These values hold for a digest from before dstack-node 0.6. A newer digest overwrites them with its own.
-  for (const [name, value] of SETTINGS_BEFORE_0_6) entries.set(hex(nameHash(name)), hex(valueHash(name, value)));
   const end = Math.min(digest.length, MAX_ENTRIES * ENTRY_BYTES);
   for (let at = 0; at + ENTRY_BYTES <= end; at += ENTRY_BYTES)
     entries.set(hex(digest.subarray(at, at + NAME_BYTES)), hex(digest.subarray(at + NAME_BYTES, at + ENTRY_BYTES)));

@@ -16,7 +16,7 @@ export interface HandedKeys {
   readonly roots: readonly HandedRoot[];
   /** After a rollback: the chain hash of each root epoch that the source has served, hex. */
   readonly servedHashes?: readonly string[];
-  /** What the source has served, as JSON; null or missing from upstream dstack and before 0.4. */
+  /** What the source has served, as JSON; null or missing from upstream dstack. */
   readonly servedEpochs?: string | null;
   /** The digest of the source's shared settings; missing where `servedEpochs` is. */
   readonly settingsDigest?: Uint8Array | undefined;

@@ -74,8 +74,8 @@ export class Epochs {
   readonly comparison: EpochComparison;
   readonly shownRoots = perObject((roots: ServedRoots) => new ShownRoots(roots, this.served, this.#services.config));
   /** What a sealing key needs to know of this KMS's record of an application, and of its peers' records. */
-  readonly recordsOf: EnvEncryptKeyDependencies['recordsOf'] = async (appId, sender) => ({
-    doubts: await this.exchange.confirmForSealing(appId, sender),
+  readonly recordsOf: EnvEncryptKeyDependencies['recordsOf'] = async (appId) => ({
+    isUncompared: await this.exchange.isUncomparedForSealing(appId),
     own: this.served.recordOf(appId),
     ofPeers: bindingPart(this.exchange.recordOf(appId), this.#services.policy.authorizer.epochSource.kind),
   });

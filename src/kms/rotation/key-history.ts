@@ -21,7 +21,7 @@ export const REBOOTED = '-';
 type BootFlow = 'old' | 'new' | 'unknown';
 
 export interface AppHistory {
-  /** Every request for keys named its root. A record of release 0.3 does not say so. */
+  /** Every request for keys named its root. A record without `client` does not say so. */
   readonly isPinned: boolean;
   /** The latest root epoch under which a guest has booted. */
   readonly newestRoot: number;
@@ -115,18 +115,14 @@ export function survivesNewKeys({ apps }: KeyHistory, appId: string): 'yes' | 'n
   return flows.has('unknown') ? 'unknown' : 'yes';
 }
 
-/** `dstack fleet rotate --app` of release 0.4 tells these two problems apart by their first words. */
-export const WOULD_STRAND = 'a new app epoch would probably strand';
-export const MAY_STRAND = 'a new app epoch may strand';
-
 /** What raising the app epoch of an application would break. */
 export function appEpochFindings(history: KeyHistory, appId: string): Findings {
   const loss =
     'A guest image before upstream dstack 0.6.4 opens neither its disk nor any sealed secrets in a new app epoch, so upgrade such an image first';
   const problems = {
     yes: [],
-    no: [`${WOULD_STRAND} ${appId}, since the audit log shows an older boot flow. ${loss}`],
-    unknown: [`${MAY_STRAND} ${appId}, since no audit record says how its guests boot. ${loss}`],
+    no: [`a new app epoch would probably strand ${appId}, since the audit log shows an older boot flow. ${loss}`],
+    unknown: [`a new app epoch may strand ${appId}, since no audit record says how its guests boot. ${loss}`],
   };
   return { problems: problems[survivesNewKeys(history, appId)], notes: [LOG_LIMITS[history.extent]] };
 }

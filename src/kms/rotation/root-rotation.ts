@@ -77,10 +77,7 @@ export class RootRotation {
     const registry = registries.confirmed;
     if (!registry) return report;
     const unprepared = peers.unprepared(registry);
-    return withFindings(report, [
-      ...unprepared.problems.map((one) => (ofFleet ? one : asNote(`${one.text}.`))),
-      ...unprepared.notes.map(asNote),
-    ]);
+    return withFindings(report, ofFleet ? unprepared : unprepared.map(({ text }) => asNote(`${text}.`)));
   }
 
   /**

@@ -89,7 +89,7 @@ export async function reportOf(
   ];
   const ofApps = {
     applicationProblems: [...doubts, ...(apps?.problems ?? [])],
-    notes: [...doubts, ...(apps?.notes ?? [])],
+    notes: apps?.notes ?? [],
   };
   return withFindings({ ...ofApps, epochs, doubts, problems: [], findings: [] }, [
     ...rollbacks.map((text): EpochFinding => ({ code: 'ROLLBACK', text })),
@@ -124,7 +124,7 @@ export async function appEpochReport(
   alarms?: { look(): Promise<void>; list(): Promise<readonly unknown[]> },
 ): Promise<Findings> {
   const { epochSource: source } = rules.authorizer;
-  // A service and a peer before 0.5 tell of a leak only when they are asked. `published` then records what they told.
+  // A policy service may tell of a leak only when it is asked. `published` then records what it told.
   if (source.kind !== 'monotonic') await apps.refresh(appId).then(() => peers.look(appId));
   const epoch = await guard.published(keyring, rules.authorizer, appId, 'admin').catch(messageChain);
   const history = await logs.history();

@@ -41,7 +41,7 @@ export async function loadTlsFiles(
   { domain, clock, warn }: TlsFileOptions,
 ): Promise<TlsFiles> {
   const load = async (name: string, home: string, issue: (key: P256Key) => string | Promise<string>): Promise<Pair> => {
-    // Upstream dstack and earlier releases have put both keys beside their certificates.
+    // A key directory may have both keys beside their certificates, as that of upstream dstack does.
     const folder = (await entriesOf(directory)).includes(`${name}.key`) ? directory : home;
     const keyFile = join(folder, `${name}.key`);
     const pem = (await entriesOf(folder)).includes(`${name}.key`) ? String(await readSecretFile(keyFile, warn)) : null;

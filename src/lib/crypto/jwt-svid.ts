@@ -10,7 +10,7 @@ export const TOKEN_ALGORITHM = 'ES256';
 export const TOKEN_KEY_PREFIX = 'dstack-identity-jwt-v1';
 
 export const NO_ISSUER =
-  'the KMS issues no tokens: that needs dstack-node 0.3 or later, and core.identity.issuer in its configuration';
+  'the KMS issues no tokens: that needs dstack-node, with core.identity.issuer in its configuration';
 
 const MAX_AUDIENCES = 8;
 export const AUDIENCE = { form: /^[!-~]{1,256}$/, words: '1 to 256 ASCII characters without spaces' };

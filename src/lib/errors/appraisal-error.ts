@@ -58,7 +58,6 @@ export type AppraisalCode =
 /** The evidence is genuine but not acceptable as such: debug mode, old TCB, image binding, closed gate. */
 export class AppraisalError extends DstackError<AppraisalCode> {}
 
-/** Clients of 0.4 bind their session when they read these first words. */
 export function sessionNotBound(why: string): AppraisalError {
   return new AppraisalError('SESSION_NOT_BOUND', `session is not bound: ${why}`);
 }

@@ -24,3 +24,6 @@ export class CollateralError extends DstackError<CollateralCode> {
     this.revokedBy = revokedBy;
   }
 }
+
+/** This process asks no vendor's service, so waiting does not help. */
+export class NoLookups extends CollateralError {}

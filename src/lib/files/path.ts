@@ -10,7 +10,7 @@ import { FormatError } from '../errors/format-error.js';
 export function readPath(text: string): string {
   if (text === '') throw new FormatError('must be a path, but is empty');
   if (/\p{Cc}/u.test(text)) throw new FormatError('must be a path, but has a line break or another control character');
-  // Version 0.1.0 took `~` literally, and may have put root keys there.
+  // A folder that is literally named `~` may hold root keys.
   if (!text.startsWith('~') || existsSync(text)) return text;
   if (text === '~' || text.startsWith('~/') || text.startsWith(`~${sep}`)) return join(homedir(), text.slice(1));
   throw new FormatError('must be a path: ~user is not expanded, so write the directory in full');

@@ -35,7 +35,7 @@ export const CREATE = `
   CREATE TRIGGER append_only BEFORE UPDATE OR DELETE OR TRUNCATE ON public.dstack_policy
     FOR EACH STATEMENT EXECUTE FUNCTION public.dstack_policy_append()`;
 
-/** True for the source of the trigger's function, also as dstack-node 0.6 wrote it. */
+/** True for the source of the trigger's function, in either form that a database may have. */
 export function isOurTrigger(source: string): boolean {
   return [TRIGGER, TRIGGER.replaceAll('OPERATOR(pg_catalog.<>)', '<>')].some((one) => words(one) === words(source));
 }

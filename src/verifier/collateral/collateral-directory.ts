@@ -50,6 +50,6 @@ function keyOf(name: string): readonly string[] {
 
 async function readCollateral(path: string): Promise<QuoteCollateral | null> {
   const file = await readFileBounded(path, MAX_FILE_BYTES);
-  // Release 0.2.0 stored the PCK chain of one machine with it.
+  // A stored set may have the PCK chain of one machine.
   return file === null ? null : sharedCollateral(parseCollateralJson(file.toString('utf8')));
 }

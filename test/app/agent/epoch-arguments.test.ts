@@ -45,12 +45,10 @@ it('a command takes no key from an agent that ignores the epoch, and no empty ke
   const older = await startFakeServer();
   older.respond = (_, response) => void response.end(JSON.stringify({ key: '11'.repeat(32), signature_chain: [] }));
   onTestFinished(older.close);
-  expect(await askKey('db', { endpoint: older.url }, expect.unreachable)).toMatchObject({ epochs: null });
-  await expect(askKey('db', { endpoint: older.url, appEpoch: 0 }, expect.unreachable)).rejects.toThrow(
-    'no key of a named epoch',
-  );
+  expect(await askKey('db', { endpoint: older.url })).toMatchObject({ epochs: null });
+  await expect(askKey('db', { endpoint: older.url, appEpoch: 0 })).rejects.toThrow('no key of a named epoch');
   older.respond = (_, response) => void response.end('{"key":"","signature_chain":[]}');
-  await expect(askKey('db', { endpoint: older.url }, expect.unreachable)).rejects.toMatchObject({
+  await expect(askKey('db', { endpoint: older.url })).rejects.toMatchObject({
     code: 'INVALID_ANSWER',
   });
 });

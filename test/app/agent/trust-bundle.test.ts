@@ -17,7 +17,7 @@ const DOMAIN = 'bundle.test';
 it.each([
   ['demands binding', true, undefined],
   ['demands none', false, undefined],
-  ['demands none, of a KMS before 0.5', false, withoutList],
+  ['demands none, of a KMS that lists no roots', false, withoutList],
 ])(
   'an agent that %s writes no foreign CA into its bundle',
   async (_, bind_session, certificateOf) => {

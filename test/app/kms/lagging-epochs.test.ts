@@ -3,12 +3,9 @@ import { afterEach, expect, it, onTestFinished, vi } from 'vitest';
 import { rollBackEpoch } from '../../../src/cli/kms/epochs.js';
 import { sealEnv } from '../../../src/client/seal-env.js';
 import { FileCalls } from '../../../src/kms/policy/webhook/file-calls.js';
-import { EpochExchange } from '../../../src/kms/replicas/epoch-exchange.js';
-import { ServiceError } from '../../../src/lib/errors/service-error.js';
 import { NOW } from '../../support/development-kms.js';
 import { stopAll } from '../../support/kms/replica.js';
 import { ID, LaggingFleet, type LagStep } from '../../support/model/lagging-fleet.js';
-import { SingleQuestions } from '../../../src/kms/replicas/single-questions.js';
 
 const RUNS = Number(process.env['MODEL_RUNS'] ?? 3);
 const SEED = Number(process.env['MODEL_SEED'] ?? 1);
@@ -82,14 +79,6 @@ it("the rollback of a replica's own mark leaves that of a silent peer", async ()
   expect(await site.release(0)).toBeNull();
 }, 120_000);
 
-it('a peer before 0.5 confirms no leak', async () => {
-  const lacking = new ServiceError('NOT_FOUND', 'Service not found: ExchangeEpochs');
-  const exchange = vi.spyOn(EpochExchange.prototype, 'answer').mockRejectedValue(lacking);
-  onTestFinished(() => exchange.mockRestore());
-  const site = await after('mark 0, deliver 1, deliver 2');
-  expect(await site.problems()).toEqual([0, 1].map(() => expect.stringContaining('has not confirmed the leak')));
-}, 120_000);
-
 it("a mark in a peer's policy service spreads, although that peer has no callers and lists no peers", async () => {
   const fleet = new LaggingFleet('service');
   await fleet.start();
@@ -98,34 +87,6 @@ it("a mark in a peer's policy service spreads, although that peer has no callers
   fleet.steps.mark(fleet.sites[1]);
   await expect.poll(() => fleet.sites[0].release(0), { timeout: 30_000, interval: 500 }).toBeNull();
 }, 120_000);
-
-it.each(['mark', 'raise'] as const)(
-  'with services that list nothing, releases ask a peer only while its policy differs: %s',
-  async (edit) => {
-    const fleet = new LaggingFleet('older service');
-    await fleet.start();
-    const [site, ahead] = fleet.sites;
-    const doubt = () => expect.poll(async () => (await site.sealingKey()).uncompared, { timeout: 30_000 });
-    const asked = vi.spyOn(SingleQuestions.prototype, 'beforeRelease');
-    onTestFinished(() => asked.mockRestore());
-    await doubt().toBe(false);
-    // As with a wrong clock, or expired collateral at the peer.
-    const single = vi.spyOn(SingleQuestions.prototype, 'ask').mockRejectedValue(new Error('check both clocks'));
-    onTestFinished(() => single.mockRestore());
-    const { notes } = await site.replica.epochs('CheckAppEpoch', { app_id: ID });
-    expect(notes).toContainEqual(expect.stringContaining(`${ahead.url} gave no answer`));
-    fleet.steps[edit](ahead);
-    await expect.poll(() => site.release(0), { timeout: 30_000, interval: 500 }).toBeNull();
-    await doubt().toBe(true);
-    expect((await site.replica.epochs()).notes).toContainEqual(expect.stringContaining('may have another policy'));
-    await fleet.play(['deliver', 0], ['deliver', 2]);
-    await doubt().toBe(false);
-    asked.mockClear();
-    expect(await site.release(3)).toEqual(expect.any(String));
-    expect(asked).not.toHaveBeenCalled();
-  },
-  120_000,
-);
 
 it.each(['file', 'service'] as const)(
   'the check fails while the %s decides by earlier content',

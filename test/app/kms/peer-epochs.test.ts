@@ -2,13 +2,10 @@ import { setTimeout as delay } from 'node:timers/promises';
 import { existsSync, readFileSync } from 'node:fs';
 import { once } from 'node:events';
 import { type AddressInfo, createServer } from 'node:net';
-import { afterEach, expect, it, onTestFinished, vi } from 'vitest';
+import { afterEach, expect, it, onTestFinished } from 'vitest';
 import { fetchSealingKey } from '../../../src/client/sealing-key.js';
 import { fetchTokenKeys } from '../../../src/client/token-keys.js';
 import { createEpoch, rollBackEpoch } from '../../../src/cli/kms/epochs.js';
-import { EpochExchange } from '../../../src/kms/replicas/epoch-exchange.js';
-import { OlderPeers } from '../../../src/kms/replicas/peers-before-0-5.js';
-import { ServiceError } from '../../../src/lib/errors/service-error.js';
 import { hex } from '../../../src/lib/encoding/hex.js';
 import { attestedClient, machineOf, NOW, testApp } from '../../support/development-kms.js';
 import { Replica } from '../../support/kms/replica.js';
@@ -171,38 +168,3 @@ it('a replica that lacks the registered root is named before the activation, and
   expect(said).toContain('This KMS lacks the later root');
   expect(said).not.toMatch(/rollback|policy does not allow/);
 }, 120_000);
-
-it.each(['key', 'sealing key', 'legacy sealing key'])(
-  'a replica with an old policy file learns of a leak from a peer before 0.5, before it gives a %s',
-  async (what) => {
-    const lacking = new ServiceError('NOT_FOUND', 'Service not found: ExchangeEpochs');
-    const exchange = vi.spyOn(EpochExchange.prototype, 'answer').mockRejectedValue(lacking);
-    onTestFinished(() => exchange.mockRestore());
-    const older = await Replica.bootstrap([APP]);
-    const behind = await older.join();
-    const pin = Buffer.from((await older.newest()).ca_pubkey, 'hex');
-    const request = { appId: APP.appId, legacy: what.startsWith('legacy'), now: NOW };
-    const ask = () => (what === 'key' ? behind.key(APP) : fetchSealingKey(behind.url, pin, request));
-    await ask();
-    const policy = JSON.parse(older.policy);
-    for (const entry of Object.values<object>(policy.apps))
-      Object.assign(entry, { currentAppEpoch: 1, leak: { appEpoch: 0, composeHashes: [] } });
-    older.policy = JSON.stringify(policy);
-    await delay(2 * PUBLIC_ANSWER_MS);
-    // The answer comes later than a sealing key waits for it.
-    const { update } = OlderPeers.prototype;
-    const slow = vi.spyOn(OlderPeers.prototype, 'update');
-    onTestFinished(() => slow.mockRestore());
-    slow.mockImplementation(function (this: OlderPeers, ...question) {
-      return delay(what === 'key' ? 0 : 400).then(() => update.apply(this, question));
-    });
-    const refusal = /which another replica has:|has leaked, or|app epoch was raised/;
-    await expect(ask()).rejects.toThrow(refusal);
-    expect(readFileSync(behind.path(...RECORD), 'utf8')).toContain(older.url);
-    await older.stop();
-    await behind.start();
-    await expect(ask()).rejects.toThrow(refusal);
-    await expect((await behind.join()).key(APP)).rejects.toThrow(refusal);
-  },
-  120_000,
-);

@@ -1,4 +1,4 @@
-import { describe, expect, it, onTestFinished, vi } from 'vitest';
+import { describe, expect, it } from 'vitest';
 import {
   gpusInAnswer,
   judgeEvidence,
@@ -31,17 +31,12 @@ const WRONG = '00'.repeat(32);
 const judge = (more: object) => judgeEvidence(EVIDENCE, { ...OPTIONS, ...more } as JudgeOptions);
 
 it.each<[object, string]>([
-  [{ expect: { composeHash: WRONG } }, 'write expected'],
-  [{ expceted: { composeHash: WRONG } }, 'write expected'],
-  [{ Expected: {} }, 'write expected'],
   [{ expectations: {} }, 'would not be checked'],
   [{ composeHash: WRONG }, 'put it into expected'],
   [{ connection: true }, 'put it into expected'],
   [{ compose_hash: WRONG }, 'would not be checked'],
-  [{ nonce: 'ab' }, 'would not be checked'],
-  [{ policy: { appId: 'a0' } }, 'would not be checked'],
-  [{ reference: [new Uint8Array(48)] }, 'would not be checked'],
-  [{ stirct: true }, 'write strict'],
+  [{ timeoutMs: 5 }, 'timeoutMs is not an option, and would not be checked. The options are expected, '],
+  [{ tcb: { minimumTcbEvaluationNumbr: 99 } }, 'minimumTcbEvaluationNumbr is not an option'],
   [{ strict: 'true' }, 'neither true nor false'],
   [{ accept: 'OutOfDate' }, 'not a list'],
   [{ tcb: { acceptedAdvisoryIds: 'any' } }, 'name each status and advisory in accept'],
@@ -52,14 +47,12 @@ it.each<[object, string]>([
   [{ expected: null }, 'is null'],
   [{ expected: '{"version":1}' }, 'a string'],
   [{ tcb: Promise.resolve({}) }, 'await it'],
-  [{ tcb: { minimumTcbEvaluationNumbr: 99 } }, 'write minimumTcbEvaluationNumber'],
   [{ tcb: { acceptedTcbStatuses: 'UpToDate OutOfDate' } }, 'list of texts'],
   [{ tcb: { acceptedAdvisoryIds: 'all' } }, 'list of texts, or "any"'],
   [{ tcb: { tcbGraceSeconds: -1 } }, 'tcbGraceSeconds must be a number'],
   [{ tcb: { minimumTcbEvaluationNumber: Number.NaN } }, 'minimumTcbEvaluationNumber must be a number'],
   [{ gpus: { challenge: WRONG, bundles: [] } }, 'challenge must be bytes'],
   [{ tcb: { measurements: { deviceId: [WRONG] } } }, 'would not be checked'],
-  [{ sevSnpTcbRequirement: [] }, 'write sevSnpTcbRequirements'],
   [{ gpus: { challenge: new Uint8Array(32), bundles: [], bootRecord: null, expectedGpus: 2 } }, 'would not be checked'],
   [{ gpus: { challenge: new Uint8Array(32), bundles: [], allowSignersOnHold: 'false' } }, 'neither true nor false'],
   [{ sources: 'collateral.json' }, 'recordedSources'],
@@ -76,16 +69,6 @@ it('takes null for an absent option that demands nothing', async () => {
 it('checks an expectation that an object inherits', async () => {
   const { refusal } = await judge({ expected: Object.create({ composeHash: WRONG }) });
   expect(refusal?.code).toBe('COMPOSE_HASH_MISMATCH');
-});
-
-it('warns once of any other unknown option, and does not pass it on', async () => {
-  const warning = vi.spyOn(process, 'emitWarning').mockImplementation(() => undefined);
-  onTestFinished(() => warning.mockRestore());
-  const harmless = { timeoutMs: 5, logger: console, engine: {}, requestId: 'ab'.repeat(16) };
-  expect([(await judge(harmless)).accepted, (await judge(harmless)).accepted]).toEqual([true, true]);
-  expect(warning.mock.calls.map(([text]) => text)).toEqual(
-    Object.keys(harmless).map((key) => `the options: ${key} is not an option, and is ignored`),
-  );
 });
 
 it('reads an expect file that was read as text with its byte order mark', () => {
@@ -139,14 +122,6 @@ it("reads the response of AttestGpu, and an SDK's list, as the bundle in them", 
   expect(parseGpuBundle(bundle)).toHaveLength(2);
   for (const form of [response, JSON.stringify(response), [{ ...about, evidence: bundle }]])
     expect(parseGpuBundle(form)).toEqual(parseGpuBundle(bundle));
-});
-
-it('refuses count for expectedGpus, without a warning that it is ignored', () => {
-  const warning = vi.spyOn(process, 'emitWarning').mockImplementation(() => undefined);
-  onTestFinished(() => warning.mockRestore());
-  const options = { now: 1, nonce: new Uint8Array(32), roots: nvidiaRoots(), answer: () => null, count: 2 };
-  expect(() => verifyGpus([], options)).toThrow(refusedWith('USAGE', 'write expectedGpus'));
-  expect(warning).not.toHaveBeenCalled();
 });
 
 it.each([{ count: 2 }, { expectedGPUs: 2 }, { now: new Date() }, { nonce: undefined }])(

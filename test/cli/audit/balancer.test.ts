@@ -9,7 +9,6 @@ import { linesOf, printed } from '../../support/kms/audit-files.js';
 import { newDirectory } from '../../support/kms/audit-log.js';
 import { recordReleases } from '../../support/kms/record-releases.js';
 import { Replica, stopAll } from '../../support/kms/replica.js';
-import { withoutId } from '../../support/kms/without-id.js';
 import { tcpBalancer } from '../../support/tcp-balancer.js';
 
 vi.setConfig({ testTimeout: 120_000, hookTimeout: 120_000 });
@@ -47,38 +46,32 @@ describe.each([
     for (const [at, kms] of replicas.entries()) await record(kms, more[at] ?? 0);
   });
 
-  describe.each([
-    ['with ids', true],
-    ['without ids', false],
-  ])('%s', (_name, hasId) => {
-    const backends = () =>
-      Promise.all(replicas.map(async (kms) => (hasId ? kms.path('admin.sock') : withoutId(kms.path('admin.sock')))));
+  const backends = () => replicas.map((kms) => kms.path('admin.sock'));
 
-    it.each([0, 1, 2])('store, move and accuse nothing when a round begins at replica %i', async (first) => {
-      const places = await backends();
-      const round = () => tcpBalancer((n) => places[(first + n) % 3]);
-      const [copy, direct] = [newFolder(), await tcpBalancer(() => places[0])];
-      expect(await verify(copy, await round())).toEqual(SEVERAL);
-      expect(namesIn(copy)).toEqual([]);
+  it.each([0, 1, 2])('store, move and accuse nothing when a round begins at replica %i', async (first) => {
+    const places = backends();
+    const round = () => tcpBalancer((n) => places[(first + n) % 3]);
+    const [copy, direct] = [newFolder(), await tcpBalancer(() => places[0])];
+    expect(await verify(copy, await round())).toEqual(SEVERAL);
+    expect(namesIn(copy)).toEqual([]);
 
-      const whole = { status: 0, err: hasId ? '' : containing('shows no id') };
-      expect(await verify(copy, direct)).toMatchObject(whole);
-      const saved = [namesIn(copy), linesOf(copy)];
-      expect(await verify(copy, await round())).toEqual(SEVERAL);
-      const [forExport, forTail] = [await round(), await round()];
-      expect(await printed((io) => exportAudit(copy, { admin: forExport }, io))).toEqual(SEVERAL);
-      const tail = { lines: '5', follow: false, json: false, admin: forTail };
-      expect(await printed((io) => tailAudit(undefined, tail, io))).toEqual(SEVERAL);
-      await expect(saveLogs(callAt(await round()), copy, [root])).rejects.toBeInstanceOf(OtherReplica);
-      expect([namesIn(copy), linesOf(copy)]).toEqual(saved);
-      expect(await verify(copy, direct)).toMatchObject(whole);
-    });
+    const whole = { status: 0, err: '' };
+    expect(await verify(copy, direct)).toMatchObject(whole);
+    const saved = [namesIn(copy), linesOf(copy)];
+    expect(await verify(copy, await round())).toEqual(SEVERAL);
+    const [forExport, forTail] = [await round(), await round()];
+    expect(await printed((io) => exportAudit(copy, { admin: forExport }, io))).toEqual(SEVERAL);
+    const tail = { lines: '5', follow: false, json: false, admin: forTail };
+    expect(await printed((io) => tailAudit(undefined, tail, io))).toEqual(SEVERAL);
+    await expect(saveLogs(callAt(await round()), copy, [root])).rejects.toBeInstanceOf(OtherReplica);
+    expect([namesIn(copy), linesOf(copy)]).toEqual(saved);
+    expect(await verify(copy, direct)).toMatchObject(whole);
+  });
 
-    it('store nothing when the address changes its replica inside a file', async () => {
-      const [[a, b], copy] = [await backends(), newFolder()];
-      expect(await verify(copy, await tcpBalancer((n) => (n < 2 ? a : b)))).toEqual(SEVERAL);
-      expect(namesIn(copy)).toEqual([]);
-    });
+  it('store nothing when the address changes its replica inside a file', async () => {
+    const [[a, b], copy] = [backends(), newFolder()];
+    expect(await verify(copy, await tcpBalancer((n) => (n < 2 ? a : b)))).toEqual(SEVERAL);
+    expect(namesIn(copy)).toEqual([]);
   });
 });
 

@@ -44,7 +44,6 @@ it('names a process log that cannot be read', async () => {
 
 it.each([
   ['the argument is a folder for the copy', '-', 200, {}],
-  ['needs version 0.4', undefined, 400, { error: 'Service not found: ReadAuditLog' }],
   ['keeps no audit log on a disk', undefined, 200, { logs: [], alarms: [], problems: [] }],
   ['its folder is gone', undefined, 200, { logs: [], alarms: [], problems: ['its folder is gone'] }],
 ])('says with --admin: %s', async (text, path, status, answer) => {

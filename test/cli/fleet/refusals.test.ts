@@ -26,7 +26,6 @@ import { trustRoot } from '../../../src/cli/fleet/state/trusted-roots.js';
 import { deviceAndImageOf } from '../../../src/cli/fleet/state/device-and-image.js';
 import { readBackup, writeBackup } from '../../../src/kms/backup/backup-file.js';
 import { sealBackup } from '../../../src/kms/backup/seal.js';
-import { MAY_STRAND } from '../../../src/kms/rotation/key-history.js';
 import { machineNamed } from '../../support/any-platform.js';
 import { testApp } from '../../support/development-kms.js';
 import { writeFleet } from '../../support/fleet/production-file.js';
@@ -213,12 +212,6 @@ describe('rotate', () => {
     await refuses(rotateRoot(run(), activate), text);
   });
 
-  it('stops at a replica of 0.3', async () => {
-    const { admin, run } = await soundFleet();
-    admin['GetStatus'] = STATUS;
-    await refuses(rotateRoot(run(), false), 'kms-a is older than dstack-node 0.4');
-  });
-
   it('does not begin while a machine comes or leaves', async () => {
     const { fleet, entry, run } = await soundFleet();
     const other = { ...entry, name: 'b' };
@@ -263,7 +256,7 @@ describe('rotate', () => {
   it('refuses an unknown application, an app epoch that strands a guest, and one that the thief may have', async () => {
     const { answers, at, run, withPolicy } = await soundFleet();
     await refuses(rotateApp(withPolicy({}), APP, undefined), `the policy has no application ${APP}`);
-    await refuses(rotateApp(run(), APP, 1), `${MAY_STRAND} ${APP}`);
+    await refuses(rotateApp(run(), APP, 1), `may strand ${APP}`);
     answers.GetSealedEnvPubKey = ok({ ...sealingKey(1), leak_notice: '00'.repeat(36), leaked: true });
     await refuses(rotateLeakedApp(run(), APP, 1), 'did not get the whole audit log of kms-a');
     await keepJson(at(`leak-${APP}.json`), { appEpoch: 1 });
@@ -291,7 +284,7 @@ describe('rotate', () => {
   });
 });
 
-it('backup needs holders, and a replica of release 0.4 that makes one without problems', async () => {
+it('backup needs holders, and a replica that makes one without problems', async () => {
   const { fleet, run, admin, at } = await soundFleet();
   await refuses(backUp(run()), 'names no holders in settings.core.backup');
   const { threshold, holders } = readBackup(BACKUP);
@@ -300,8 +293,6 @@ it('backup needs holders, and a replica of release 0.4 that makes one without pr
   expect(readdirSync(at('backups'))).toEqual([]);
   admin['CreateBackup'] = { backup: BACKUP, problems: ['it lacks a root'] };
   await refuses(backUp(withHolders), 'PROBLEM: it lacks a root');
-  admin['GetStatus'] = STATUS;
-  await refuses(backUp(withHolders), 'no backup was made: backups need a replica of dstack-node 0.4');
 });
 
 it('backup without holders still saves the audit logs, since no other command closes a gap in them', async () => {

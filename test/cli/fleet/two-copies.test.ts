@@ -175,7 +175,7 @@ it('goes on after a confirmed rollback, and takes no epoch from before it for a 
   for (const name of ['a', 'b']) await operator.administer(name, `epochs rollback --app-id ${APP.appId} --app-epoch 2`);
   await operator.run('backup');
   await refuses(`rotate --leaked --app ${APP.appId} --to 3 --without a`, /app epoch 3 has been in force.*give --to 4/);
-  // A folder of release 0.4 has only its backups.
+  // A folder without the record gets it from its backups.
   const record = join(practice.directory, 'app-epochs.json');
   renameSync(record, `${record}.away`);
   await refuses(`rotate --leaked --app ${APP.appId} --to 3 --without a`, /app epoch 3 has been in force.*give --to 4/);

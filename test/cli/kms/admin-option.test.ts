@@ -89,7 +89,7 @@ it('Onboard, an agent, a Verifier and a policy service are no admin port either'
     const call = eitherCall({ config: null, address, token: null });
     await vi.waitFor(() => expect(call('GetStatus')).rejects.toEqual(refusedWith('USAGE', NOT_ADMIN)), 20_000);
   }
-  // The commands tell an older KMS by this answer of a real admin port.
+  // An admin port that only lacks the method is no other service.
   await expect(onboarding.call('Later')).rejects.toMatchObject({
     code: 'REFUSED',
     message: 'Service not found: Later',

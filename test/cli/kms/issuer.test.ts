@@ -122,8 +122,7 @@ it.each([
   ['a signature of zeros', bundleOf({ ...keyOf(0), signature: '00'.repeat(65) }), 'is not signed'],
   ['no key', bundleOf(), 'lacks the key that signs now'],
   ['no signing key', bundleOf(keyOf(1)), 'lacks the key that signs now'],
-  ['a KMS of 0.2', json({ root_epoch: 0 }), '0.3 or later'],
-  ["upstream's KMS", json({ error: 'Service not found: GetIdentityBundle' }, 400), '0.3 or later'],
+  ["upstream's KMS", json({ error: 'Service not found: GetIdentityBundle' }, 400), 'a KMS of dstack-node'],
 ])('writes nothing for %s', async (_what, bundle, text) => {
   expect(await issuer(await mockKms(bundle), PIN)).toEqual(failure(1, text));
   expect(readdirSync(folder)).toEqual([]);

@@ -67,14 +67,12 @@ it('finish gives up on a KMS that does not come back with TLS', async () => {
   await expect(finishKms(url)).rejects.toEqual(refusedWith('UNAVAILABLE', 'does not serve yet'));
 });
 
-it('acknowledges nothing to an old KMS, and no copy of the log of another', async () => {
-  const old = await kmsAnswering({ error: 'Service not found: ReadAuditLog' }, 400);
-  await expect(acknowledge(old.call, { clock: true })).rejects.toEqual(refusedWith('REFUSED', 'needs version 0.4'));
+it('acknowledges no copy of the log of another KMS', async () => {
   const archived = newDirectory(onTestFinished);
   await (await openLog(archived)).audit.close();
   const { call, asked } = await kmsAnswering({ logs: [], alarms: [], problems: [] });
   await expect(acknowledge(call, { archived })).rejects.toEqual(refusedWith('REFUSED', 'that this KMS does not have'));
-  expect([...old.asked, ...asked].join()).not.toContain('Acknowledge');
+  expect(asked.join()).not.toContain('Acknowledge');
 });
 
 it('takes no default of a missing field for good news, and no field of another type', async () => {

@@ -8,7 +8,6 @@ import { type AdminPlace, createAdminCall, OtherReplica } from '../../../src/cli
 import { startFakeServer } from '../../support/http-fake.js';
 import { callAdmin } from '../../support/kms/admin-client.js';
 import { Replica, stopAll } from '../../support/kms/replica.js';
-import { withoutId } from '../../support/kms/without-id.js';
 import { tcpBalancer } from '../../support/tcp-balancer.js';
 
 vi.setConfig({ testTimeout: 120_000 });
@@ -68,7 +67,7 @@ it('shows one id on the main port in both modes and on every response to adminis
   }
   expect(await isDrained(kms)).toBe(false);
 
-  const call = callAt(`unix:${socket}`, { replica });
+  const call = callAt(`unix:${socket}`, { replica: String(replica) });
   await call(getStatus);
   await kms.start();
   await expect(call(drain)).rejects.toMatchObject({ name: 'OtherReplica', code: 'UNAVAILABLE' });
@@ -78,21 +77,13 @@ it('shows one id on the main port in both modes and on every response to adminis
 it('carries out no call on another replica than the first, or than the main port has shown', async () => {
   const [a, b] = [await Replica.onboarding([]), await Replica.onboarding([])];
   const [ofA, ofB] = [a.path('admin.sock'), b.path('admin.sock')];
-  const old = await withoutId(ofA);
-  for (const first of [ofA, old]) {
-    const call = callAt(await tcpBalancer((n) => (n % 2 === 0 ? first : ofB)));
-    await call(getStatus);
-    await expect(call(drain)).rejects.toBeInstanceOf(OtherReplica);
-    await call(getStatus);
-  }
+  const call = callAt(await tcpBalancer((n) => (n % 2 === 0 ? ofA : ofB)));
+  await call(getStatus);
+  await expect(call(drain)).rejects.toBeInstanceOf(OtherReplica);
+  await call(getStatus);
   const { replica } = await get(`http://127.0.0.1:${a.port}/health`);
-  for (const shown of [replica, null])
-    await expect(callAt(`unix:${ofB}`, { replica: shown })(drain)).rejects.toBeInstanceOf(OtherReplica);
+  await expect(callAt(`unix:${ofB}`, { replica: String(replica) })(drain)).rejects.toBeInstanceOf(OtherReplica);
   expect(await isDrained(b)).toBe(false);
-
-  await expect(callAt(`http://127.0.0.1:${old}`, { replica })(getStatus)).rejects.toBeInstanceOf(OtherReplica);
-  await callAt(`http://127.0.0.1:${old}`, { replica: null })(drain);
-  expect(await isDrained(a)).toBe(true);
 });
 
 it.each([

@@ -107,7 +107,7 @@ it.each(SECOND_KEYS)('rotated keys are those of the published vectors: root epoc
 describe('the public keys for environments', () => {
   const environment = (appEpoch: number): EnvEncryptKeys =>
     new EnvEncryptKeys({
-      recordsOf: async () => ({ own: { appEpoch: 0 }, ofPeers: { appEpoch: 0 }, doubts: {} }),
+      recordsOf: async () => ({ own: { appEpoch: 0 }, ofPeers: { appEpoch: 0 }, isUncompared: false }),
       self: NO_SELF_AUTHORIZATION,
       authorizer: { appEpoch: async () => appEpoch, appRootEpoch: async () => undefined },
       keyring: new Keyring([keys], 0),

@@ -84,7 +84,7 @@ it.each([
     self,
     authorizer,
     keyring,
-    recordsOf: async () => ({ own: { appEpoch: 0 }, ofPeers: { appEpoch: 0 }, doubts: {} }),
+    recordsOf: async () => ({ own: { appEpoch: 0 }, ofPeers: { appEpoch: 0 }, isUncompared: false }),
     clock: () => now,
   });
   const sealed = await published.getSealed(appId, '');

@@ -1,24 +1,18 @@
 import { expect, it } from 'vitest';
-import { withLeakMark } from '../../../src/kms/keys/leak-mark.js';
 import { EpochComparison } from '../../../src/kms/replicas/epoch-comparison.js';
 import { Keyring } from '../../../src/kms/keys/keyring.js';
-import { K256Key } from '../../../src/lib/crypto/sign-message.js';
 import { hex } from '../../../src/lib/encoding/hex.js';
 import { peerWithMeta } from '../../support/kms/peer-with-meta.js';
 import { SILENT } from '../../../src/lib/log/log.js';
 import { hashOf, registryOf, rootOf, servedOf } from '../../support/kms/held-roots.js';
 
-const marked = { ...rootOf('B'), k256: new K256Key(withLeakMark(rootOf('B').k256.scalar)) };
 const STAY = { oldestRootEpoch: 0 };
 
 it.each([
-  ['holds the root', ['A', 'AB'], rootOf('B'), STAY, /^;$/],
-  ['holds another one', ['A', 'AX'], rootOf('B'), {}, /lacks the registered root.*;$/],
+  ['holds the root', ['A', 'AB'], rootOf('B'), STAY, /^$/],
+  ['holds another one', ['A', 'AX'], rootOf('B'), {}, /lacks the registered root/],
   ['has another CA key', ['X'], rootOf('B'), {}, /hold different roots for epoch 0/],
-  ['is of 0.3', [], rootOf('B'), {}, /^;.*does not say whether it holds/],
-  ['is of 0.3 beside a stay', [], rootOf('B'), STAY, /cannot keep an application.*;$/],
-  ['is of 0.3 after a leak', [], marked, {}, /after a leak: upgrade that replica;$/],
-])('problems and notes about a peer that %s', async (_, held, next, stay, expected) => {
+])('problems with a peer that %s', async (_, held, next, stay, expected) => {
   const meta = { k256_pubkey: hex(rootOf('A').k256.publicKey), held_root_hashes: held.map(hashOf) };
   const peers = new EpochComparison({
     exchange: { peers: [peerWithMeta(() => meta)], unlisted: [], mayHideLeaks: () => false, questions: null as never },
@@ -30,8 +24,8 @@ it.each([
     log: SILENT,
   });
   await peers.look();
-  const { problems, notes } = peers.unprepared({ ...registryOf('A|B'), ...stay });
-  expect(`${[...peers.problems, ...problems.map(({ text }) => text)].join()};${notes.join()}`).toMatch(expected);
+  const problems = peers.unprepared({ ...registryOf('A|B'), ...stay });
+  expect([...peers.problems, ...problems.map(({ text }) => text)].join()).toMatch(expected);
 });
 
 it('a look ends with the record that its own question has made a peer write', async () => {

@@ -10,7 +10,6 @@ import type { Peer } from '../../../src/kms/replicas/peer.js';
 import { K256Key } from '../../../src/lib/crypto/sign-message.js';
 import { hex } from '../../../src/lib/encoding/hex.js';
 import { JsonFields } from '../../../src/lib/encoding/json-fields.js';
-import { KmsClientError } from '../../../src/lib/errors/kms-client-error.js';
 import { SILENT } from '../../../src/lib/log/log.js';
 import { rootOf, rootsOf, servedOf } from '../../support/kms/held-roots.js';
 
@@ -32,7 +31,7 @@ function convert(value: unknown, rename: (key: string) => string): unknown {
 }
 
 /** A replica whose one peer is whatever `wire.to` is. */
-function replica(apps: Record<string, number> = {}, keyring = FIRST, policyKind: 'asked' | 'listed' = 'asked') {
+function replica(apps: Record<string, number> = {}, keyring = FIRST) {
   const { served } = servedOf('A', apps);
   const [stop, followed] = [new AbortController(), new Set<string>()];
   onTestFinished(() => stop.abort());
@@ -50,7 +49,7 @@ function replica(apps: Record<string, number> = {}, keyring = FIRST, policyKind:
     served,
     logs,
     links: [{ url: 'peer', call: (_, request) => send(request), exchange: send, hangUp() {} }],
-    policyKind,
+    policyKind: 'asked',
     async onChanges(records) {
       for (const [appId, record] of records) if (isAhead(record, served.recordOf(appId))) followed.add(appId);
     },
@@ -150,13 +149,12 @@ it('neither silence, a replay, a reflection nor a claim to be older takes anythi
     [async () => old, 'unreachable'],
     [async (request: object) => ({ ...((await b.answer(request)) as object), unlisted_policy: 'aa' }), 'unreachable'],
     [a.answer, 'self'],
-    [() => Promise.reject(new Error('Service not found: ExchangeEpochs')), 'older'],
   ] as const) {
     a.wire.to = to;
     await a.peer.exchange();
     await a.exchange.settled(idOf(0), { appEpoch: 0 });
     expect([a.peer.state, a.exchange.recordOf(idOf(0)).appEpoch]).toEqual([state, 1]);
-    expect(await a.exchange.confirmForSealing(idOf(0), 'a')).toEqual({ uncompared: true });
+    expect(await a.exchange.isUncomparedForSealing(idOf(0))).toBe(true);
   }
   expect(a.peer.failures).toBeGreaterThanOrEqual(3);
 });
@@ -281,42 +279,3 @@ it('a peer refuses leaked keys before it searches, and searches again for a rele
   expect(knew).toEqual([true]);
   await expect.poll(() => a.served.leaks.get(idOf(0))?.versions, { timeout: 30_000 }).toContain(LOGGED);
 }, 60_000);
-
-const [FAILED, LIMITED] = [{ uncompared: true }, { unconfirmed: true }];
-
-/** Each question to this peer fails. */
-async function besideOlder(policyKind?: 'listed') {
-  const { exchange, wire, peer } = replica({}, FIRST, policyKind);
-  wire.to = () => Promise.reject(new Error('Service not found: ExchangeEpochs'));
-  await exchange.start();
-  return { exchange, wire, peer };
-}
-
-it('sealing keys cause few questions to an older peer, and no sender takes them all', async () => {
-  const { exchange, peer } = await besideOlder();
-  const confirmed = [...'aaabbc'].map((sender, app) => exchange.confirmForSealing(idOf(app), sender));
-  expect(await Promise.all(confirmed)).toEqual([FAILED, FAILED, LIMITED, FAILED, FAILED, LIMITED]);
-  expect([await exchange.confirmForSealing(idOf(0), 'c'), peer.failures]).toEqual([FAILED, 4]);
-  await expect.poll(() => exchange.confirmForSealing(idOf(5), 'c'), { timeout: 20_000 }).toEqual(FAILED);
-});
-
-it("sealing keys leave an older peer's answers to a boot storm", async () => {
-  const { exchange, peer } = await besideOlder();
-  for (let app = 0; app < 12; app++) await exchange.settled(idOf(app), { appEpoch: 0 });
-  expect([await exchange.confirmForSealing(idOf(99), 'a'), peer.failures]).toEqual([LIMITED, 12]);
-});
-
-it('with a policy file, neither a boot storm nor a dozen senders keep a sealing key unconfirmed', async () => {
-  const { exchange } = await besideOlder('listed');
-  for (let app = 0; app < 100; app++) {
-    await exchange.settled(idOf(app), { appEpoch: 0 });
-    await exchange.confirmForSealing(idOf(app), String(app % 12));
-  }
-  expect(await exchange.confirmForSealing(idOf(100), 'operator')).toEqual(FAILED);
-});
-
-it("an older peer's rate limit confirms no sealing key", async () => {
-  const { exchange, wire } = await besideOlder();
-  wire.to = () => Promise.reject(new KmsClientError('KMS_REFUSED', 'later', { kmsCode: 'RESOURCE_EXHAUSTED' }));
-  expect(await exchange.confirmForSealing(idOf(0), 'a')).toEqual(LIMITED);
-});

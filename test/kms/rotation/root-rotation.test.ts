@@ -79,7 +79,7 @@ async function rotating(given: Situation) {
       findings: [],
       uncompared: [],
       nextEpochInUse: null,
-      unprepared: () => ({ problems: [], notes: [] }),
+      unprepared: () => [],
     },
     config: { enforceSelfAuthorization: true, persist: true, ...given.config },
     rules: { ...rules, authorizer },

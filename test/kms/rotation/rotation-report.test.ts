@@ -7,7 +7,7 @@ import { appEpochReport } from '../../../src/kms/rotation/rotation-report.js';
 import { guardsOf } from '../../support/kms/guards.js';
 import { rootsOf, servedOf } from '../../support/kms/held-roots.js';
 
-it('the first report shows a version that an older peer bars only when it is asked', async () => {
+it('the first report shows a version that a peer blocks only when it is asked', async () => {
   const lookUp = async () => ({ appEpoch: 1, leakedAppEpoch: 0 });
   const epochSource = {
     kind: 'asked',

@@ -42,8 +42,8 @@ async function after(...responses: unknown[]): Promise<ReplicaWatch> {
 
 it.each([
   ['an equal peer', meta(), [], /^$/],
-  ['a peer of 0.3', { k256_pubkey: OWN }, [], /older than/],
-  ['a peer of 0.3 that is ahead', AHEAD, ['roots'], /older than/],
+  ["upstream's KMS", { k256_pubkey: OWN }, [], /upstream dstack/],
+  ["upstream's KMS that is ahead", AHEAD, ['roots'], /upstream dstack/],
   ['a foreign policy service', meta({ policy_digest: '' }), [], /no digest/],
   ['a pending root', meta({}, { held_root_hashes: [rootEpochHash([root]), 'ab'] }), ['roots'], /^$/],
   ['a second bootstrap', meta({}, { k256_pubkey: OTHER }), ['roots'], /another first root/],

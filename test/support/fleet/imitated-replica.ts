@@ -15,7 +15,7 @@ import { PRODUCTION_FLEET, writeFleet } from './production-file.js';
 import { startFakeServer } from '../http-fake.js';
 import { root, rootKey } from '../kms/audit-log.js';
 import { refusedWith } from '../refused-with.js';
-import { ROOT_KEY, ROOT_PEM, startTestKms, TEMP_KEY } from '../test-kms.js';
+import { REPLICA_ID, ROOT_KEY, ROOT_PEM, startTestKms, TEMP_KEY } from '../test-kms.js';
 
 export const APP = 'ab'.repeat(20);
 export const STRANGER = 'cd'.repeat(32);
@@ -23,7 +23,7 @@ export const SERVED = { ca_pubkey: hex(ROOT_KEY.spki), k256_pubkey: root, attest
 export const OTHER = { ca_pubkey: hex(TEMP_KEY.spki), k256_pubkey: `02${'ef'.repeat(32)}`, attestation: '' };
 export const CURRENT = { ...SERVED, state: 'current', chain_hash: '01', leaked: false };
 export const LEAKED = { ...OTHER, state: 'retired', chain_hash: '00', leaked: true };
-export const STATUS = { version: '0.4.0', ready: true, checks: [], handover: 'window', handover_seconds_left: 0 };
+export const STATUS = { version: '0.8.0', ready: true, checks: [], handover: 'window', handover_seconds_left: 0 };
 export const NO_LOG = { logs: [], alarms: [], problems: [] };
 
 export const ok = (body: object) => ({ status: 200, body: JSON.stringify(body) });
@@ -46,14 +46,17 @@ export async function soundFleet(epochs = [CURRENT]) {
   onTestFinished(() => (port.close(), kms.stop()));
   const admin: Record<string, object> = {
     ListRootEpochs: { epochs },
-    GetStatus: { ...STATUS, shared_settings: [{ name: 'any', value: '' }] },
+    GetStatus: STATUS,
     CheckAppEpoch: { problems: [] },
     SetHandoverWindow: {},
+    Acknowledge: {},
     ReadAuditLog: NO_LOG,
   };
   port.respond = ({ url = '' }, response) => {
     const answer = admin[String(/Admin\.(\w+)/.exec(url)?.[1])];
-    response.writeHead(answer ? 200 : 400).end(JSON.stringify(answer ?? { error: 'not now' }));
+    response
+      .writeHead(answer ? 200 : 400, { 'dstack-replica': REPLICA_ID })
+      .end(JSON.stringify(answer ?? { error: 'not now' }));
   };
   const places = `"${kms.url}"\nattestation.urls = { pccs = "${port.url}", amd_kds = "${port.url}" }`;
   const file = readFleetFile(writeFleet(PRODUCTION_FLEET.replace('"https://policy.example.com"', places)));

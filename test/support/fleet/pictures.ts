@@ -52,8 +52,6 @@ export function replica(name: string, own: Partial<Serving> = {}, port: Partial<
   };
 }
 
-export const released = (name: string, shownLog = name, served = shownLog) =>
-  replica(name, { id: null, shownLog }, { logs: logged(served) });
 export const lost = (name: string, expectedRoot: string | null): Replica => ({
   ...replica(name, { isAdopted: false, expectedRoot }),
   state: 'onboarding',

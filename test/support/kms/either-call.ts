@@ -29,5 +29,5 @@ export function eitherCall(place: AdminPlace): AdminCall & JsonCall {
 /** For the commands, a KMS that answers as `call` does. */
 export function typedCall(call: JsonCall): AdminCall {
   return async (method, request, timeoutMs) =>
-    decodeResponse(method, await call(method.name, encodeRequest(method, request), timeoutMs), 'its id');
+    decodeResponse(method, await call(method.name, encodeRequest(method, request), timeoutMs));
 }

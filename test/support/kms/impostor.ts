@@ -23,8 +23,6 @@ export interface Impostor {
   forge: Readonly<Record<string, (genuine: Json) => Json>>;
   /** Of a forged response; 200 unless set. */
   status?: number;
-  /** A method that it claims not to have. */
-  lacks?: string;
 }
 
 /** A server that has `rpc.key` and `rpc.crt` of a KMS, and calls that KMS as anybody may. It ends with the test. */
@@ -35,7 +33,6 @@ export async function startImpostor(
   const server = createServer({ key: readFileSync(kms.path('keys/rpc.key')), cert }, async (request, response) => {
     const method = /(\w+)\?json$/.exec(request.url ?? '')?.[1] ?? '';
     impostor.asked.push(method);
-    if (method === impostor.lacks) return void response.writeHead(404).end(`{"error":"Service not found: ${method}"}`);
     // A replica calls in the background, also while the test ends and the KMS has no port any more.
     const genuine = await json(request)
       .then((body) => {
@@ -56,7 +53,7 @@ export async function startImpostor(
   return impostor;
 }
 
-/** The certificate that a KMS before 0.5 has for the same key. */
+/** The certificate that upstream's KMS has for the same key. */
 export function withoutList(kms: Replica): string {
   const file = (name: string): string => readFileSync(kms.path('keys', name), 'utf8');
   const root = loadCertificateAuthority(file('root-ca.crt'), p256KeyFromPem(file('root-ca.key')));

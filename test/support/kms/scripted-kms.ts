@@ -54,7 +54,7 @@ export async function keysAt(rootEpoch: number, appEpoch = 0): Promise<Json> {
 }
 
 const environment = new EnvEncryptKeys({
-  recordsOf: async () => ({ own: { appEpoch: 0 }, ofPeers: { appEpoch: 0 }, doubts: {} }),
+  recordsOf: async () => ({ own: { appEpoch: 0 }, ofPeers: { appEpoch: 0 }, isUncompared: false }),
   self: NO_SELF_AUTHORIZATION,
   authorizer: { appEpoch: async () => 2, appRootEpoch: async () => undefined },
   keyring,

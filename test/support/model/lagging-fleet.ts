@@ -1,13 +1,11 @@
 // Three real replicas, each with its own copy of the policy and a line that can be cut. The policy marks leaks, but goes
 // on allowing every version, so only the replicas stand between a thief and the new keys (docs/design/testing.md).
 import { once } from 'node:events';
-import { createServer as createHttpServer, request } from 'node:http';
 import { type AddressInfo, connect, createServer, type Socket } from 'node:net';
 import { expect } from 'vitest';
 import { startPolicyService } from '../../../src/policy-service/policy-service.js';
 import { rollBackEpoch } from '../../../src/cli/kms/epochs.js';
 import { leakedEpochIn, NO_LEAK } from '../../../src/kms/epochs/app-leak.js';
-import { MAY_STRAND } from '../../../src/kms/rotation/key-history.js';
 import { hex } from '../../../src/lib/encoding/hex.js';
 import { attestedClient, machineOf, testApp } from '../development-kms.js';
 import { Replica, stops } from '../kms/replica.js';
@@ -19,7 +17,7 @@ export const ID = hex(APP.appId);
 const VERSIONS = [0, 1, 2, 3].map((serial) => ({ ...testApp(`lagging ${serial}`), appId: APP.appId }));
 const SOON = { timeout: 40_000, interval: 200 };
 
-type Kind = 'file' | 'service' | 'older service';
+type Kind = 'file' | 'service';
 
 interface Entry {
   readonly epoch: number;
@@ -83,7 +81,7 @@ class Site {
   /** Of `dstack kms epochs --app-id`, without the doubt of a replica that the application has never called. */
   async problems() {
     const { problems } = await this.replica.epochs('CheckAppEpoch', { app_id: ID });
-    return problems.filter((text) => !text.startsWith(MAY_STRAND));
+    return problems.filter((text) => !text.startsWith('a new app epoch may strand'));
   }
 
   /** null for a refusal. */
@@ -219,23 +217,9 @@ export class LaggingFleet {
     if (this.#kind !== 'file') {
       const service = await startPolicyService({ policy: replica.workspace.policyFile, host: '127.0.0.1', port: 0 });
       stops.push(() => service.stop());
-      const url = this.#kind === 'service' ? service.url : await withoutRequestIds(service.url);
+      const { url } = service;
       replica.core['auth_api'] = { type: 'webhook', webhook: { url } };
     }
     await replica.start();
   }
-}
-
-/** A KMS knows a service of 0.4 by the lack of these ids, and asks it for no list. */
-async function withoutRequestIds(url: string) {
-  const proxy = createHttpServer((near, response) => {
-    const { 'dstack-request-id': _, ...headers } = near.headers;
-    const far = request(new URL(near.url ?? '', url), { method: near.method, headers }, (answer) =>
-      answer.pipe(response.writeHead(answer.statusCode ?? 502, answer.headers)),
-    );
-    near.pipe(far).on('error', () => response.destroy());
-  });
-  await once(proxy.listen(0, '127.0.0.1'), 'listening');
-  stops.push(async () => proxy.close().closeAllConnections());
-  return `http://127.0.0.1:${(proxy.address() as AddressInfo).port}`;
 }

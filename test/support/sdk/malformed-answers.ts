@@ -11,8 +11,6 @@ interface Row {
   readonly what: string;
   readonly change?: object;
   readonly without?: readonly string[];
-  /** Fields that only the answer to the first request has. */
-  readonly laterWithout?: readonly string[];
   /** Status and body for the first requests, before the answer is used. */
   readonly bodies?: readonly (readonly [number, string])[];
   readonly code: string;
@@ -46,7 +44,7 @@ export async function serveRow({ call, arguments: given, ...row }: Case): Promis
   onTestFinished(() => (agent.close(), rmSync(folder, { recursive: true })));
   agent.respond = (_, response) => {
     const turn = agent.asked.length - 1;
-    const absent = (turn > 0 ? row.laterWithout : undefined) ?? row.without ?? [];
+    const absent = row.without ?? [];
     const answer = JSON.stringify({ ...row.answer, ...row.change }, (name, value: unknown) => {
       if (absent.includes(name)) return undefined;
       return typeof value === 'string' ? expanded(value) : value;

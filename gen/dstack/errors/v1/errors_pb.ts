@@ -81,7 +81,8 @@ export type PrpcError = Message<"dstack.errors.v1.PrpcError"> & {
   kmsCode: string;
 
   /**
-   * SESSION_NOT_BOUND if a KMS refuses the call because its session is not bound; otherwise empty.
+   * SESSION_NOT_BOUND if a KMS refuses the call because its session is not bound. NO_LOOKUPS if a simulated agent
+   * lacks the collateral of its KMS. Otherwise empty.
    *
    * @generated from field: string reason = 5;
    */

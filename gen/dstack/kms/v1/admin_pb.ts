@@ -167,7 +167,7 @@ export type GetStatusResponse = Message<"dstack.kms.v1.GetStatusResponse"> & {
 
   /**
    * The revisions that the policy service has offered in vain, or has said that it misses, since its last accepted answer.
-   * A repaired policy must follow them too. Empty while all is well, and before dstack-node 0.7.
+   * A repaired policy must follow them too. Empty while all is well.
    *
    * @generated from field: repeated dstack.kms.v1.ServiceRevision service_revisions = 18;
    */
@@ -881,7 +881,7 @@ export type Caller = Message<"dstack.kms.v1.Caller"> & {
   instanceId: string;
 
   /**
-   * The kind of client, such as `pinned`; empty in records of dstack-node 0.3.
+   * The kind of client, such as `pinned`; empty if the record has no `client`.
    *
    * @generated from field: string client = 5;
    */
@@ -1085,14 +1085,14 @@ export type RootEpochsResponse = Message<"dstack.kms.v1.RootEpochsResponse"> & {
 
   /**
    * Applications that the next activation would strand, or that stay on a leaked root. Only ListRootEpochs repeats
-   * these sentences in `problems`. One for which this KMS knows of no guest is repeated in `notes` instead.
+   * these sentences in `problems`. One for which this KMS knows of no guest is not repeated.
    *
    * @generated from field: repeated string application_problems = 4;
    */
   applicationProblems: string[];
 
   /**
-   * The problems and notes that are not about applications, for programs. Missing before dstack-node 0.5.
+   * The problems and notes that are not about applications, for programs.
    *
    * @generated from field: repeated dstack.kms.v1.EpochFinding findings = 5;
    */

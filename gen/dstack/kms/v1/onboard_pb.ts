@@ -179,7 +179,7 @@ export type OnboardResponse = Message<"dstack.kms.v1.OnboardResponse"> & {
   attestation: Uint8Array;
 
   /**
-   * Names the shared settings in which this KMS differs from its source. A source before dstack-node 0.4 is not compared.
+   * Names the shared settings in which this KMS differs from its source. A source of upstream dstack is not compared.
    *
    * @generated from field: repeated string warnings = 1000;
    */

@@ -5,7 +5,7 @@ import { readBackup } from '../../../kms/backup/backup-file.js';
 import { PARTIAL_RECORD, readState } from '../../../kms/backup/backup-state.js';
 import { messageChain } from '../../../lib/errors/base.js';
 import { waitForFacts, whatWasNotChecked, wholeFleetIn } from '../state/demand.js';
-import { about, type Finding, finding, Stopped, stoppedAt } from '../finding.js';
+import { about, type Finding, finding, Stopped } from '../finding.js';
 import type { FleetFile } from '../../shared/fleet-file/fleet-file.js';
 import {
   addFleetFileToBackup,
@@ -23,7 +23,6 @@ import { holdsRootEpoch, requiredRootEpoch } from '../judge/roots.js';
 import { isNewestRootBackedUp } from '../judge/upkeep.js';
 import { sinceLastBackup } from './last-backup.js';
 import { fetchLateLogs } from '../logs/late-logs.js';
-import { isAtLeast04, UPGRADE_FIRST } from '../older/release-0.3.js';
 import { observe, type Picture } from '../state/picture.js';
 import { policyCopy } from '../policy/policy-steps.js';
 import type { Administered } from '../state/replicas.js';
@@ -144,7 +143,6 @@ async function saveRoots(run: Run, picture: Picture): Promise<SavedRoots> {
     throw refused(
       `${fleet.path} names no holders in settings.core.backup. See "Name the holders" in docs/guides/backup.md`,
     );
-  if (!replicas.some(isAtLeast04)) throw stoppedAt('BACKUP_NEEDS_UPGRADE', '', `no backup was made: ${UPGRADE_FIRST}`);
   const newestEpoch = requiredRootEpoch(picture);
   const source = chooseBackupSource(picture, replicas, newestEpoch);
 
@@ -167,13 +165,11 @@ async function saveRoots(run: Run, picture: Picture): Promise<SavedRoots> {
 }
 
 /**
- * True if the replica can make a backup, and has the same backup settings as fleet.toml. A replica encrypts its backup
+ * True if the replica has the same backup settings as fleet.toml. A replica encrypts its backup
  * for the holders in its own settings.
  */
 function hasHoldersOfFleetFile(fleet: FleetFile, replica: Administered): boolean {
-  return (
-    isAtLeast04(replica) && !settingsDifferingFromFile(fleet, replica).some((name) => name.startsWith('core.backup'))
-  );
+  return !settingsDifferingFromFile(fleet, replica).some((name) => name.startsWith('core.backup'));
 }
 
 /**

@@ -20,7 +20,7 @@ import { readWorkstationFile } from '../folder/workstation.js';
  */
 function appEpochsIn(file: string): (readonly [string, number])[] | null {
   try {
-    return [...(readState(readBackup(readBackupText(file)))?.served.appEpochs ?? [])];
+    return [...readState(readBackup(readBackupText(file))).served.appEpochs];
   } catch {
     return null;
   }
@@ -42,7 +42,7 @@ export function rootsInLastBackup(fleet: FleetFile): readonly string[] | null {
   const verifiedHashes = (): string[] => {
     const backup = readBackup(readBackupText(file));
     verifyBackup(backup, null);
-    if (readState(backup)?.isStripped) return [];
+    if (readState(backup).isStripped) return [];
     if (fleet.config.backup !== null && !hasHolders(backup, fleet.config.backup)) return [];
     const hashes = hashesIn(backup);
     return backup.roots.flatMap((_, epoch) => hashes.hashAt(epoch) ?? []);

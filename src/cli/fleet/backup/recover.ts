@@ -35,7 +35,7 @@ export async function recover(backup: string, options: RecoverOptions, io: Comma
   if (file === null)
     throw new CommandError(
       'USAGE',
-      `${backup} has no ${WORKSTATION_FILE}. Name the folder of one backup, such as backups/<time>-root-0. Only \`dstack fleet backup\` of dstack-node 0.6 or later writes that file`,
+      `${backup} has no ${WORKSTATION_FILE}. Name the folder of one backup, such as backups/<time>-root-0. Only \`dstack fleet backup\` writes that file`,
     );
   const own = await ownShares(file, options.identity, io);
   const sent = options.share.map((path) => sentShare(file, path));

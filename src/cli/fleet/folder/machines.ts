@@ -56,7 +56,7 @@ export interface Machine extends Description {
   readonly logEnds?: Readonly<Record<string, number>> | undefined;
 }
 
-/** A record of dstack-node 0.6 or earlier has the line ends that fleet.toml had at the time. */
+/** A record may have the line ends that fleet.toml had at the time. */
 function withLfInputs(inputs: Readonly<Record<string, string>>): Record<string, string> {
   // In JSON text, the first alternative skips an escaped backslash.
   const withoutCr = (json: string): string => json.replaceAll(/(\\\\)|\\r(?=\\n)/g, '$1');

@@ -124,7 +124,6 @@ function* unknownApplicationFindings(
     );
   const policyNamesAll = files.length > 0 || joined?.policyKind === 'listed';
   if (policyNamesAll) return;
-  // Not every replica has listed its callers, as none can before dstack-node 0.5.
   if (joined === null) {
     const unpinned = [...history.apps].filter(([, { isPinned }]) => !isPinned).map(([appId]) => appId);
     const unpinnedSentence =
@@ -132,9 +131,7 @@ function* unknownApplicationFindings(
         ? `. These applications are not known to send a pin, so they are at risk unless the policy lets them stay: ${appList(unpinned)}`
         : '';
     if (retired.length + without.length > 0)
-      yield unknownBecause(
-        `a replica before dstack-node 0.5 knows only the callers in its own audit log${unpinnedSentence}`,
-      );
+      yield unknownBecause(`a replica has not listed its callers${unpinnedSentence}`);
     return;
   }
   if (joined.oldestStay === undefined)

@@ -5,8 +5,6 @@ import { APPLY, DEPLOY_AGAIN, type Finding, finding } from '../finding.js';
 import type { FleetFile } from '../../shared/fleet-file/fleet-file.js';
 import { type Machine, recordFile } from '../folder/machines.js';
 import { adoptAgainAdvice, changedUrlAdvice } from '../machines/machines.js';
-import { isAtLeast04 } from '../older/release-0.3.js';
-import { portsShowDifferentLogs, uncheckedWithoutId } from '../older/release-0.4.js';
 import { commandDuring, isReplacingRoot } from '../leak/open-leak.js';
 import type { Picture } from '../state/picture.js';
 import { answersOnAdminPort, isInFleetFile, lacksKeys, onboardUrl, serves, type Serving } from '../state/replicas.js';
@@ -33,7 +31,8 @@ export function* machineFindings(picture: Picture): Iterable<Finding> {
   yield* notServingFindings(picture);
   yield* waitingForKeysFindings(picture);
   yield* identityFindings(picture);
-  for (const replica of replicas.filter(serves)) yield* uncheckedFindings(replica, picture.firstSafeEpoch > 0);
+  for (const replica of replicas.filter(serves))
+    if (replica.port === null) yield finding('NO_ADMIN_PORT', replica.name, noAdminPortText(replica));
   for (const { name, url } of machines.filter((one) => !isInFleetFile(fleet, one)))
     yield finding(
       'NOT_RETIRED',
@@ -162,13 +161,9 @@ function* identityFindings(picture: Picture): Iterable<Finding> {
  * the names of audit logs, since several adopted machines may have the same measurement.
  */
 function addressMixUpFindings(picture: Picture, replica: Serving, others: readonly Serving[]): Finding[] {
-  const { name, url, admin } = replica;
-  if (portsShowDifferentLogs(replica)) {
-    const text = `${name}: ${admin} is not the admin port of the KMS at ${url}. Correct the wrong address${adoptAgainAdvice(replica)}`;
-    return [finding('OTHER_MACHINE', name, text)];
-  }
+  const { name, url } = replica;
   // An entry that was renamed keeps its address, and is no mix-up.
-  const duplicate = others.find((other) => other.url !== url && isSameKms(replica, other));
+  const duplicate = others.find((other) => other.url !== url && other.id === replica.id);
   if (duplicate !== undefined) {
     const text = `${name} and ${duplicate.name} are one machine. Correct the wrong address${adoptAgainAdvice(replica)}${adoptAgainAdvice(duplicate)}. Or remove one of the two entries from the fleet file, and retire that entry by running \`${commandForMachines(picture)}\` with --without <name of the removed entry>`;
     return [finding('SAME_MACHINE', name, text)];
@@ -181,14 +176,8 @@ function addressMixUpFindings(picture: Picture, replica: Serving, others: readon
 
 /** The names of the audit logs that a replica shows on either port. */
 function logNamesOf({ shownLog, port }: Serving): string[] {
-  const onAdminPort = (port?.logs?.logs ?? []).map(({ log }) => log);
+  const onAdminPort = (port?.logs.logs ?? []).map(({ log }) => log);
   return [shownLog ?? '', ...onAdminPort].filter((log) => log !== '');
-}
-
-/** Compares the process ids if both replicas show one, and otherwise the names of their audit logs. */
-function isSameKms(one: Serving, other: Serving): boolean {
-  if (one.id !== null && other.id !== null) return one.id === other.id;
-  return logNamesOf(other).some((log) => logNamesOf(one).includes(log));
 }
 
 /** If an adopted replica shows an audit log that was saved only from another machine, this returns that machine. */
@@ -197,19 +186,6 @@ function otherOwnerOfLog({ machines, savedLogs }: Picture, replica: Serving): Ma
   const wasSavedFrom = ({ name }: Machine): boolean => shownLogs.some((log) => savedLogs.get(name)?.includes(log));
   if (!replica.isAdopted || wasSavedFrom(replica)) return undefined;
   return machines.find((other) => other.url !== replica.url && wasSavedFrom(other));
-}
-
-/** Says what could not be checked on a replica, because it has no usable admin port or runs an older release. */
-function* uncheckedFindings(replica: Serving, hasHadLeak: boolean): Iterable<Finding> {
-  const { name, id, port } = replica;
-  if (port === null) yield finding('NO_ADMIN_PORT', name, noAdminPortText(replica));
-  else if (!isAtLeast04(replica))
-    yield finding(
-      'NOT_CHECKED',
-      name,
-      `${name} runs a release before dstack-node 0.4, which reports neither its settings nor its policy. So it was not checked whether they match the fleet file and your policy.`,
-    );
-  if (id === null) yield* uncheckedWithoutId(replica, hasHadLeak);
 }
 
 /** state/look.ts skips the admin address of a serving replica only if its token is for a later root. */

@@ -7,11 +7,10 @@ import { type Finding, finding, POLICY } from '../finding.js';
 import type { Machine } from '../folder/machines.js';
 import { CURRENT_CA } from '../../shared/fleet-folder/paths.js';
 import { measurementsOf } from '../machines/machines.js';
-import { isAtLeast04 } from '../older/release-0.3.js';
 import type { Picture, PolicyFile } from '../state/picture.js';
 import { policyOptions } from '../../shared/fleet-file/policy-places.js';
 import { versionsIn } from '../policy/policy-versions.js';
-import { type Replica, serves, type Serving } from '../state/replicas.js';
+import { answersOnAdminPort, type Replica, serves, type Serving } from '../state/replicas.js';
 import { lossOf } from './lost-revisions.js';
 import { inForceFindings, mergeAdvice } from './policy-in-force.js';
 
@@ -63,7 +62,7 @@ export function* policyFindings(picture: Picture): Iterable<Finding> {
 function policyNotShownFinding({ files, replicas, leaving, without, newestServed }: Picture): Finding | null {
   const serving = [...replicas, ...leaving].filter(serves);
   const isNewFleet = newestServed < 0;
-  // Another party's policy service never shows a digest, and neither does a KMS of dstack-node 0.3.
+  // Another party's policy service never shows a digest.
   const hasNoDigest = serving.some(({ policyDigest }) => policyDigest === '');
   if (files.length === 0 || isNewFleet || hasNoDigest) return null;
   if (serving.length > 0) return unreachablePolicyFinding(files, serving);
@@ -150,7 +149,7 @@ function* differingPolicyFindings(files: readonly PolicyFile[], replicas: readon
 function* missingDigestFindings(picture: Picture, isCauseReported: boolean): Iterable<Finding> {
   // If another replica gets an answer, the fault lies with this replica. Otherwise the policy itself is unreachable.
   const code = replicasShowingPolicy(picture).length > 0 ? 'NOT_READY' : 'POLICY_SILENT';
-  const replicas = picture.replicas.filter(serves).filter(isAtLeast04);
+  const replicas = picture.replicas.filter(answersOnAdminPort);
   if (replicas.some(({ policyDigest }) => policyDigest === ''))
     yield finding(
       'POLICY_NOT_CHECKED',

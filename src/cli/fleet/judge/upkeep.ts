@@ -5,7 +5,6 @@ import { shellWord } from '../../shell-word.js';
 import { BACKUP, type Finding, finding } from '../finding.js';
 import { hasDatabase } from '../../shared/fleet-file/fleet-file.js';
 import { CURRENT_CA } from '../../shared/fleet-folder/paths.js';
-import { isAtLeast04, UPGRADE_FIRST } from '../older/release-0.3.js';
 import { commandDuring } from '../leak/open-leak.js';
 import type { Picture } from '../state/picture.js';
 import {
@@ -105,8 +104,7 @@ function* rootBackupFindings(picture: Picture, replicas: readonly Administered[]
   else if (replicas.length === 0)
     yield finding('NO_BACKUP', '', `${risk}. A backup needs a replica with an admin port`);
   else if (mayBeElsewhere) yield finding('NO_BACKUP', '', `${risk}, unless the holders have their copies`, command);
-  else if (replicas.some(isAtLeast04)) yield finding('BACKUP_DUE', '', risk, command);
-  else yield finding('BACKUP_NEEDS_UPGRADE', '', `${risk}: ${UPGRADE_FIRST}`);
+  else yield finding('BACKUP_DUE', '', risk, command);
 }
 
 function lackOfLastBackup(roots: Picture['rootsInLastBackup']): string {

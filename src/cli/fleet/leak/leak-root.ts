@@ -102,7 +102,7 @@ export async function activateAfterLeak(run: Run, epoch: number, root: Root): Pr
   for (const { name, port } of (await lookAt(run, 'listed')).filter(answersOnAdminPort))
     if (port.roots[epoch - 1]?.leaked !== true || !isSameRoot(port.roots[epoch], root))
       throw refused(
-        `${name} does not have the verified root with its leak record. Replace every replica in ${run.fleet.path} by a new one with dstack-node 0.5 or later, and repeat this command`,
+        `${name} does not have the verified root with its leak record. Replace every replica in ${run.fleet.path} by a new one, and repeat this command`,
       );
 }
 

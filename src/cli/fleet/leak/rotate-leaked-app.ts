@@ -111,7 +111,7 @@ async function gatherPast({ run, appId, replicas, current }: App): Promise<Past>
   warnOfUnreadLogs(run, unread);
   const known = knownAppEpochs(fleet).get(appId);
   const used = Math.max(0, ...highestEpochByVersion.values());
-  const presentLogs = replicas.flatMap(({ port }) => port.logs?.logs.map(({ log }) => log) ?? []);
+  const presentLogs = replicas.flatMap(({ port }) => port.logs.logs.map(({ log }) => log));
   return {
     history,
     isHistoryWhole,

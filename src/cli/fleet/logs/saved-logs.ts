@@ -32,7 +32,7 @@ import { refused, type Run, warn } from '../run.js';
 const PROGRESS_MS = 5_000;
 
 /**
- * Fetches and verifies the new records of a replica's audit log. Returns null if the replica does not serve its log.
+ * Fetches and verifies the new records of a replica's audit log. Returns null if the replica keeps no log on a disk.
  * @throws CommandError REFUSED unless the log verifies
  */
 export async function saveLogOf(run: Run, replica: Administered): Promise<readonly SavedLog[] | null> {
@@ -88,9 +88,7 @@ function progressPrinter(name: string): (step: string, rootEpoch: number, record
  * Saves the replica's own list of its callers beside the copy of its log. Call it if that copy is incomplete. A failure
  * gives only a warning.
  */
-async function trySaveCallers(run: Run, { id, name, port }: Administered, folder: string): Promise<void> {
-  // A replica before dstack-node 0.5 has no id, and lists no callers.
-  if (id === null) return;
+async function trySaveCallers(run: Run, { name, port }: Administered, folder: string): Promise<void> {
   await keepListedCallers(port.call, folder).catch((error: unknown) => {
     const text = `the saved audit log of ${name} has a gap or does not verify, so this command asked ${name} for its own list of callers. Saving that list failed (${messageChain(error)}). Keep the disk of ${name}, or repeat this command while ${name} is running.`;
     warn(run, finding('LOG_INCOMPLETE', name, text));
@@ -248,7 +246,7 @@ export async function lacksLastSavedRecord(fleet: FleetFile, replica: Administer
 }
 
 async function lacksLastRecordOf({ port }: Administered, folder: string, saved: StoredLog): Promise<boolean> {
-  const served = port.logs?.logs.find(({ log }) => log === saved.log);
+  const served = port.logs.logs.find(({ log }) => log === saved.log);
   // There is nothing to compare unless the replica still has that log and that file. Its retention may have removed the
   // file since.
   if (served === undefined || served.firstFile > saved.lastFile) return false;

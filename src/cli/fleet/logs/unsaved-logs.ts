@@ -21,7 +21,7 @@ export async function unsavedBefore(run: Run, replicas: readonly Replica[], mome
 }
 
 async function isSavedUpTo({ fleet }: Run, replica: Administered, moment: Date): Promise<boolean> {
-  const logs = replica.port.logs?.logs ?? [];
+  const logs = replica.port.logs.logs;
   for (const log of logs)
     if (!((await firstUnsavedTime(logFolder(fleet, replica.name), replica, log)) >= moment.getTime())) return false;
   return logs.length > 0;

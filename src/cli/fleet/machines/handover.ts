@@ -2,7 +2,7 @@
 // which the commands open through its admin port.
 import { Admin } from '../../../../gen/dstack/kms/v1/admin_pb.js';
 import { Onboard } from '../../../../gen/dstack/kms/v1/onboard_pb.js';
-import { saysDeviceNotListed } from '../../../client/released-sentences.js';
+import { saysDeviceNotListed } from '../../../client/upstream-sentences.js';
 import { messageChain } from '../../../lib/errors/base.js';
 import { finishKms } from '../../kms/finish.js';
 import { callOnboard } from '../../kms/onboard-client.js';

@@ -12,7 +12,6 @@ import { finding, Stopped } from '../finding.js';
 import { trustedRoots } from '../../shared/fleet-folder/roots.js';
 import type { AppState } from '../leak/leak-number.js';
 import { SLOW_CALL_MS } from '../state/main-port.js';
-import { saveLogsOfOlderReplicas } from '../older/release-0.4.js';
 import type { Picture } from '../state/picture.js';
 import { demandReadablePart, policiesOf } from '../policy/policy-steps.js';
 import type { Administered } from '../state/replicas.js';
@@ -122,7 +121,6 @@ export async function confirmAppEpoch(app: App, to: number): Promise<Picture> {
  * show which boot flow each guest has used, and only the new boot flow is known to survive new keys.
  */
 export async function strandingRisksOf({ run, appId, replicas }: App): Promise<readonly string[]> {
-  await saveLogsOfOlderReplicas(run, replicas);
   const [policy] = await policiesOf(run.fleet);
   const { history, unlisted: stillReadingLog } = await gatherApplications(run.fleet, replicas, policy?.apps ?? null);
   if (stillReadingLog.length > 0)

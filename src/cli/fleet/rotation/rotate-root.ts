@@ -17,7 +17,6 @@ import { movedNotes } from '../judge/applications.js';
 import { allowedMeasurementsNotAmong, unknownKmsFinding, unknownMeasurements } from '../judge/policy.js';
 import { heldRoots } from '../state/look.js';
 import { SLOW_CALL_MS } from '../state/main-port.js';
-import { demandAtLeast04 } from '../older/release-0.3.js';
 import { observe, type Picture, withDetails } from '../state/picture.js';
 import { measurementsOf } from '../machines/machines.js';
 import { policyOptions } from '../../shared/fleet-file/policy-places.js';
@@ -83,7 +82,6 @@ export async function fleetForRotation(run: Run): Promise<readonly Administered[
   );
   if (notRetiredFindings.length > 0)
     throw new Stopped('REFUSED', notRetiredFindings, 'no keys are rotated while a machine waits to be retired:');
-  demandAtLeast04(replicas);
   const [firstRoot] = trustedRoots(fleet);
   const isUnregistered = (one: Administered): boolean => one.rootEpoch === 0 && stateOfRoot(one, 0) === 'unregistered';
   if (firstRoot === undefined || !replicas.some(isUnregistered)) return replicas;

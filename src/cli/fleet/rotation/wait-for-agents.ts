@@ -41,7 +41,7 @@ function svidLifetimeOn({ config }: FleetFile, { port }: Administered): number {
 
 /** False only if the ends of the replica's audit logs show that it has issued no X.509-SVID since that time. */
 async function mayHaveIssuedSvid(replica: Administered, since: number): Promise<boolean> {
-  const logs = replica.port.logs?.logs ?? [];
+  const logs = replica.port.logs.logs;
   for (const log of logs) if (await mayShowSvid(replica, log, since)) return true;
   return logs.length === 0;
 }

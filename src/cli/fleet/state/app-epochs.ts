@@ -3,8 +3,8 @@
 import { isDeepStrictEqual } from 'node:util';
 import type { PolicyParts } from '../../../kms/policy/file/policy-format.js';
 import type { FleetFile } from '../../shared/fleet-file/fleet-file.js';
-import { type KnownAppEpoch, recordsOf, saveAppEpochs } from '../../shared/fleet-folder/records.js';
-import { appEpochsFromBackups } from '../older/release-0.4.js';
+import { hasAppEpochsFile, type KnownAppEpoch, recordsOf, saveAppEpochs } from '../../shared/fleet-folder/records.js';
+import { appEpochsInBackups } from '../backup/last-backup.js';
 import { savedRollbacks } from '../logs/saved-logs.js';
 
 /** The app epoch and the leak record of an application in a policy. */
@@ -13,11 +13,16 @@ interface InForce {
   readonly leak?: KnownAppEpoch['leak'];
 }
 
-/**
- * The entries of app-epochs.json, by application id. In a folder without that file, they are taken from the backups.
- */
-export function knownAppEpochs(fleet: FleetFile): Map<string, KnownAppEpoch> {
-  return recordsOf(fleet).appEpochs ?? appEpochsFromBackups(fleet);
+/** The entries of app-epochs.json, by application id. */
+export const knownAppEpochs = (fleet: FleetFile): Map<string, KnownAppEpoch> => recordsOf(fleet).appEpochs;
+
+/** Gives a folder without app-epochs.json the entries that its backups show. They do not say since when an epoch holds. */
+export async function migrateAppEpochs(fleet: FleetFile): Promise<void> {
+  if (hasAppEpochsFile(fleet)) return;
+  const known = new Map<string, KnownAppEpoch>();
+  for (const [appId, appEpoch] of appEpochsInBackups(fleet))
+    known.set(appId, { appEpoch, highest: Math.max(appEpoch, known.get(appId)?.highest ?? 0), since: 0 });
+  if (known.size > 0) await saveAppEpochs(fleet, known);
 }
 
 /** Each application id in a policy, with its app epoch and leak record. An entry that cannot be read is left out. */
@@ -46,7 +51,7 @@ export async function noteAppEpochs(
     const highest = Math.max(now.appEpoch, known.get(appId)?.highest ?? 0);
     known.set(appId, { ...now, highest, since: Date.now() + clockAhead });
   }
-  if (changed.length > 0 || recordsOf(fleet).appEpochs === null) await saveAppEpochs(fleet, known);
+  if (changed.length > 0 || !hasAppEpochsFile(fleet)) await saveAppEpochs(fleet, known);
 }
 
 /**

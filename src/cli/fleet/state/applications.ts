@@ -20,7 +20,7 @@ export interface FleetApplications {
   readonly unread: readonly string[];
   /** Names of the replicas that should list the callers in their log and did not, as while they first read a long one. */
   readonly unlisted: readonly string[];
-  /** null unless every replica has listed its applications, which none can before dstack-node 0.5. */
+  /** null unless every replica has listed its applications. */
   readonly joined: Applications | null;
 }
 
@@ -103,10 +103,9 @@ function machinesWithUnreadLog(
   return [...present, ...retired].map(({ name }) => name);
 }
 
-/** True if the replica has a log and knows how to list its callers, but has listed nothing of that log. */
+/** True if the replica has a log, but has listed nothing of that log. */
 function hasFailedToList({ replica, list }: Answer): boolean {
-  const canList = replica.id !== null && Boolean(replica.port.logs?.logs.length);
-  return canList && (list === null || list.extent === 'none');
+  return replica.port.logs.logs.length > 0 && (list === null || list.extent === 'none');
 }
 
 /**

@@ -29,7 +29,6 @@ import { noteFirstSafeEpoch, recordsOf } from '../../shared/fleet-folder/records
 import { trustedRoots } from '../../shared/fleet-folder/roots.js';
 import { adoptAgainAdvice } from '../machines/machines.js';
 import { askMainPort, type MainAnswer, metaOf, SLOW_CALL_MS } from './main-port.js';
-import { findingsFromSentences } from '../older/release-0.4.js';
 import { isReplacingRoot } from '../leak/open-leak.js';
 import {
   type AdminPort,
@@ -125,17 +124,17 @@ async function lookAtSetup(machine: Machine): Promise<NotServing> {
  */
 async function lookAtServing(fleet: FleetFile, machine: Machine, health: MainAnswer): Promise<Serving> {
   const { name, url } = machine;
-  const { certificate, clockAhead, replica: id = null } = health;
+  const { certificate, clockAhead, replica: id } = health;
   const { rootEpoch, root, measurement, evidence } = identifyByCertificate(fleet, name, url, certificate);
   if (isOtherMachine(machine, measurement)) throw stoppedAt('OTHER_MACHINE', name, otherMachineText(machine));
+  if (!id) throw refused(`${url} shows no process id. A fleet needs replicas of dstack-node 0.7 or later`);
   await saveRootCa(fleet, rootEpoch, root, url);
   const port = await openAdminPort(fleet, machine, rootEpoch, id);
   if (port !== null) await noteShownLeak(fleet, port.roots, rootEpoch);
   const isReady = port?.status.ready ?? (await askMainPort(url, '/ready')).status === 200;
   const digest = digestWithoutGetMeta(fleet, port);
-  // GetMeta is called only for what is still unknown, since it waits for a slow policy. It gives the policy's digest,
-  // and names the audit log of a replica that shows no id.
-  const meta = id === null || digest === null ? await metaOf(url, certificate).catch(() => null) : null;
+  // GetMeta is called only if the policy's digest is still unknown, since it waits for a slow policy.
+  const meta = digest === null ? await metaOf(url, certificate).catch(() => null) : null;
   return {
     ...machine,
     // An adopted machine may have been upgraded in place, so the measurement that it shows now replaces the recorded
@@ -198,7 +197,7 @@ async function openAdminPort(
   fleet: FleetFile,
   machine: Machine,
   rootEpoch: number,
-  id: string | null,
+  id: string,
 ): Promise<AdminPort | null> {
   const { name, url, admin } = machine;
   if (admin === null) return null;
@@ -206,7 +205,7 @@ async function openAdminPort(
   if (rootEpoch < token.firstEpoch) return null;
   const rootCa = admin.startsWith('https:') ? caFile(fleet, rootEpoch) : null;
   const call = createAdminCall({ config: null, address: admin, token: token.text, rootCa, replica: id });
-  return readAdminPort(call, id).catch((error: unknown) => {
+  return readAdminPort(call).catch((error: unknown) => {
     if (!(error instanceof DstackError)) throw error;
     if (!(error instanceof OtherReplica)) throw stoppedAt('ADMIN_PORT_FAILS', name, messageChain(error));
     const text = `${admin} is not the admin port of the KMS at ${url}, or that KMS has just restarted. If this persists, correct the wrong address${adoptAgainAdvice(machine)}`;
@@ -214,22 +213,19 @@ async function openAdminPort(
   });
 }
 
-/**
- * Asks an admin port for the replica's roots, status and list of audit logs.
- * @param id the replica's process id; null before dstack-node 0.5, whose findings have no codes either
- */
-async function readAdminPort(call: AdminCall, id: string | null): Promise<AdminPort> {
+/** Asks an admin port for the replica's roots, status and list of audit logs. */
+async function readAdminPort(call: AdminCall): Promise<AdminPort> {
   // This call makes the replica catch up with its policy. It comes first, so that the status shows the result.
   const report = await call(Admin.method.listRootEpochs, {}, SLOW_CALL_MS);
   const status = await call(Admin.method.getStatus, {}, SLOW_CALL_MS);
   if (report.epochs.length === 0 || status.version === '')
-    throw refused('the response is not that of a KMS of dstack-node 0.3 or later. Check its admin address');
+    throw refused('the response is not that of a KMS. Check its admin address');
   // A fault of the audit log must not prevent a backup or a handover of the roots, so it is only reported.
   const logs = await fetchList(call, false).catch((error: unknown) => {
     if (error instanceof OtherReplica) throw error;
-    return { logs: [], alarms: [], problems: [messageChain(error)], hasId: id !== null };
+    return { logs: [], alarms: [], problems: [messageChain(error)] };
   });
-  const findings = id === null ? findingsFromSentences(report) : report.findings;
+  const { findings } = report;
   return {
     call,
     status,

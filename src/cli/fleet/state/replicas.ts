@@ -44,8 +44,7 @@ export interface AdminPort {
   readonly roots: readonly HeldRoot[];
   readonly findings: readonly ReportedFinding[];
   readonly applications: ApplicationReport;
-  /** null if the replica does not serve its audit log. */
-  readonly logs: RemoteLogs | null;
+  readonly logs: RemoteLogs;
 }
 
 /** The highest revision of the policy that a replica has seen. Without an admin port, its hash is "". */
@@ -62,13 +61,13 @@ export interface Serving extends Machine {
   readonly evidence: Uint8Array | null;
   /** The device id in that evidence; null if that names none. */
   readonly host: string | null;
-  /** The id of its process, which every response of its admin port has had too; null before dstack-node 0.5. */
-  readonly id: string | null;
-  /** The name of its audit log as its main port shows it. It stands in for a missing id. */
+  /** The id of its process, which every response of its admin port has had too. */
+  readonly id: string;
+  /** The name of its audit log as its main port shows it; null if that port was not asked for it. */
   readonly shownLog: string | null;
   /** "" for a policy that has no digest; null if the replica has not shown whether its policy has one. */
   readonly policyDigest: string | null;
-  /** null under a policy without numbers, and before dstack-node 0.6. */
+  /** null under a policy without numbers. */
   readonly revision: ShownRevision | null;
   readonly clockAhead: MainAnswer['clockAhead'];
   /** null without an admin port, and while its token must not be sent. */

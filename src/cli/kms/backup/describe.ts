@@ -11,7 +11,7 @@ export function describeBackup(headline: string, backup: Backup, more: object): 
   const created = new Date(backup.createdAt * 1000).toISOString();
   const roots = backup.roots.map(({ k256Pubkey }) => k256Pubkey);
   const holders = backup.holders.map(({ name, recipient }) => ({ name, recipient }));
-  const domain = readState(backup)?.domain;
+  const domain = readState(backup).domain;
   const rows = [
     ['backup', id],
     ['created', created],

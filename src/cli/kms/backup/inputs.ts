@@ -28,7 +28,7 @@ export async function intactBackup(content: Uint8Array | string, name: string, r
 
 /** What is wrong with a backup whose keys can still be restored; null for a whole one. */
 export function strippedRecord(backup: Backup, name: string): string | null {
-  if (readState(backup)?.isStripped !== true) return null;
+  if (readState(backup).isStripped !== true) return null;
   return `${name} has lost its record of served epochs, without which a restored KMS accepts retired app epochs: use another holder's copy`;
 }
 

@@ -11,7 +11,6 @@ import { readKmsConfig } from '../../../kms/config/kms-config.js';
 import { valueAt } from '../../../lib/config/merge.js';
 import type { CommandResult } from '../../command-result.js';
 import type { AdminCall } from '../../shared/admin/admin-client.js';
-import { wasSent } from '../../shared/admin/prpc-messages.js';
 import { describeBackup } from './describe.js';
 import { regularFile } from '../../replace-file.js';
 import { intactBackup } from './inputs.js';
@@ -55,11 +54,9 @@ export async function saveBackup(
   return { ...result, text: [...result.text, ...warnings.map((warning) => `warning: ${warning}`)] };
 }
 
-/** Tells a replica that this backup is stored. A KMS before 0.4 keeps no such record, and is not told. @throws CommandError */
+/** Tells a replica that this backup is stored. @throws CommandError */
 export async function confirmBackup(call: AdminCall, backupText: string): Promise<void> {
-  await call(Admin.method.acknowledge, { backup: backupText }).catch(async (error: unknown) => {
-    if (wasSent(await call(Admin.method.getStatus), 'backedUpHash')) throw error;
-  });
+  await call(Admin.method.acknowledge, { backup: backupText });
 }
 
 /** `core.backup` of a configuration; null for one that only says where the KMS listens. @throws CommandError USAGE */

@@ -21,7 +21,7 @@ export async function verifyBackupFile(
   const stripped = strippedRecord(backup, file);
   if (stripped !== null) throw new CommandError('REFUSED', stripped);
   warnOfFirstFormat(backup, io);
-  if (readState(backup)?.served.isPartial) io.err(`warning: ${PARTIAL_RECORD}`);
+  if (readState(backup).served.isPartial) io.err(`warning: ${PARTIAL_RECORD}`);
   const holder = identity === undefined ? null : (await ownShare(backup, identity, io)).name;
   const share = holder === null ? 'No share was checked.' : `Your key opens the share of ${holder}.`;
   return describeBackup(`The backup is intact and signed by the expected root. ${share}`, backup, { holder });

@@ -35,7 +35,7 @@ export function trySources(config: KmsConfig): readonly Promise<Trial>[] {
       const lists = ['earlier_k256_pubkeys', 'later_k256_pubkeys', 'held_root_hashes'] as const;
       const [earlier, later, hashes] = lists.map(field);
       const roots = [root, earlier, later, hashes].flat();
-      // A KMS before 0.4 publishes no chain hashes.
+      // Upstream's KMS publishes no chain hashes.
       return expectedRoots?.some((pin) => roots.includes(pin) || (hashes === undefined && isChainHash(pin))) === false
         ? { status: 'failed', says: `has root ${root}, which core.expected_root does not name` }
         : {

@@ -1,6 +1,6 @@
 import type { DescMessage, DescMethodUnary, MessageInitShape, MessageShape } from '@bufbuild/protobuf';
 import type { FetchRootEpochsRequest } from '../../../../gen/dstack/kms/v1/admin_pb.js';
-import { saysNoSuchMethod } from '../../../client/released-sentences.js';
+import { saysNoSuchMethod } from '../../../client/upstream-sentences.js';
 import { adminSocketOf, adminTokenIn } from '../../../kms/config/admin-config.js';
 import { sourceOf } from '../../../lib/config/config-files.js';
 import { readKmsConfig } from '../../../kms/config/kms-config.js';
@@ -30,12 +30,9 @@ export interface AdminPlace {
   readonly rootCa?: string | null;
   /** Told once when that CA is a retired root. */
   readonly warn?: (text: string) => void;
-  /** The id that the main port has shown, or null if it has shown none. If it is missing, the first response decides. */
-  readonly replica?: string | null;
+  /** The id that the main port has shown. If it is missing, the first response decides. */
+  readonly replica?: string;
 }
-
-/** The admin port is that of a release without the method. */
-export class UnknownMethod extends CommandError {}
 
 /** Another process has answered than the one that the calls are for. */
 export class OtherReplica extends CommandError {
@@ -78,7 +75,7 @@ export function createAdminCall({
     if (!hasWarned) warn?.(text);
     hasWarned = true;
   };
-  let expected = replica;
+  let expected: string | null | undefined = replica;
   return async (rpc, request, timeoutMs = CALL_MS) => {
     const method = rpc.name;
     const url = new URL(`/prpc/Admin.${method}?json`, origin);
@@ -89,7 +86,7 @@ export function createAdminCall({
       socket,
       headers: {
         ...(token !== null && { 'x-admin-token': token }),
-        // A KMS with an id also refuses the calls that are meant for one without.
+        // If the first response had no id, as from a proxy, every KMS refuses the further calls.
         ...(expected !== undefined && { [REPLICA_HEADER]: expected ?? 'none' }),
       },
       timeoutMs,
@@ -119,14 +116,13 @@ export function createAdminCall({
     if (answer.status === 200) {
       // An empty result is sent as `null`.
       const isEmpty = rpc.output.fields.length === 0 && Buffer.from(answer.body).toString() === 'null';
-      if (fields !== null || isEmpty) return decodeResponse(rpc, fields ?? {}, answer.replica);
+      if (fields !== null || isEmpty) return decodeResponse(rpc, fields ?? {});
       throw new CommandError(
         'UNAVAILABLE',
         `the answer is not that of a KMS, so ${method} may not have been carried out`,
       );
     }
-    // Only the text tells these two apart: an admin port of any release leaves out the prefix (notes/prpc.md).
-    if (error !== null && saysNoSuchMethod(error, method)) throw new UnknownMethod('REFUSED', error);
+    // An admin port would name a method that it lacks without the prefix (notes/prpc.md).
     if (error === null ? answer.status === 404 : saysNoSuchMethod(error, `Admin.${method}`))
       throw new CommandError(
         'USAGE',

@@ -1,5 +1,5 @@
 // The messages of Admin and Onboard, between their types in gen/ and prpc JSON. A decoded message has a default in
-// every field that an older release leaves out, so its JSON is kept beside it.
+// every field that the server leaves out, so its JSON is kept beside it.
 import {
   create,
   type DescMessage,
@@ -18,7 +18,6 @@ import { CommandError } from '../../../lib/errors/command-error.js';
 type Json = Readonly<Record<string, unknown>>;
 
 const received = new WeakMap<object, { readonly json: Json; readonly fields: readonly PropertyKey[] }>();
-const senders = new WeakMap<object, string>();
 
 export function encodeRequest<I extends DescMessage>(
   { input }: DescMethodUnary<I>,
@@ -31,12 +30,10 @@ export function encodeRequest<I extends DescMessage>(
 export function decodeResponse<O extends DescMessage>(
   { name, output }: DescMethodUnary<DescMessage, O>,
   json: Json,
-  replica: string | null = null,
 ): MessageShape<O> {
   try {
     const response = decodePrpcJson(output, JSON.stringify(json));
     remember(output, response, json);
-    if (replica !== null) senders.set(response, replica);
     return response;
   } catch (error) {
     throw new CommandError('UNAVAILABLE', `the response to ${name} does not decode: ${messageChain(error)}`);
@@ -57,14 +54,11 @@ function remember(desc: DescMessage, message: object, json: unknown): void {
 /** A response, or a message in it, as the KMS has sent it. */
 export const sentJson = (message: Message): Json => received.get(message)?.json ?? {};
 
-/** The id of the replica that has sent a response of Admin; null for a release without ids. */
-export const replicaOf = (response: Message): string | null => senders.get(response) ?? null;
-
 /** False if the field has only its default, because the KMS has left it out. A copy of a message has no sent fields. */
-export const wasSent = <M extends Message>(message: M, field: keyof M): boolean =>
+const wasSent = <M extends Message>(message: M, field: keyof M): boolean =>
   received.get(message)?.fields.includes(field) === true;
 
-/** Demands fields that every release sends, and whose default would read as good news. @throws CommandError */
+/** Demands fields that every KMS sends, and whose default would read as good news. @throws CommandError */
 export function withFields<M extends Message>(message: M, ...fields: readonly (keyof M & string)[]): M {
   const lacking = fields.filter((field) => !wasSent(message, field));
   if (lacking.length === 0) return message;

@@ -19,7 +19,7 @@ const systemFile = z.object({
   policyFile: z.string(),
   chainUrl: z.string().optional(),
   osImage: z.string(),
-  /** Missing in the file of dstack-node 0.5 and earlier. */
+  /** A stored file may lack it. */
   platform: z.enum(PLATFORMS).optional(),
   gpus: z.int(),
   verification: z.object({
@@ -27,7 +27,7 @@ const systemFile = z.object({
     collateral: z.string(),
     knownMeasurements: z.string(),
     gcpPcr0: z.array(z.string()),
-    /** The file of dstack-node 0.7 and earlier lacks it. */
+    /** A stored file may lack it. */
     gcpProjects: z.array(z.string()).optional(),
   }),
   applications: z

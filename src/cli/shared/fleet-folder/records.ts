@@ -1,7 +1,7 @@
 // A fleet's folder records leaks, app epochs, edits and admin tokens. These are the facts that a thief could
 // forge elsewhere, or that a restored replica has forgotten. `recordsOf` reads them, and the other functions write them.
 import { hash } from 'node:crypto';
-import { globSync } from 'node:fs';
+import { existsSync, globSync } from 'node:fs';
 import { rm } from 'node:fs/promises';
 import { join } from 'node:path';
 import { z } from 'zod';
@@ -63,7 +63,7 @@ export interface OpenAppLeak {
 /**
  * The token in secrets/admin-<n>.token is sent only to a KMS that proves root epoch n or a later one. Only the fleet's
  * first token and the first one after each leak have such a name. Any further token is in admin-<n>_<count>.token,
- * because dstack-node 0.5 takes the plain name for the sign of a leak.
+ * because the plain name is the sign of a leak.
  */
 export interface TokenFile {
   readonly path: string;
@@ -88,8 +88,8 @@ export interface Records {
   readonly firstSafeEpoch: number;
   /** The compose hashes that were revoked after earlier leaks of the root. */
   readonly leakedVersions: readonly string[];
-  /** The app epochs that were last seen in force, by application id; null in a folder of dstack-node 0.4. */
-  readonly appEpochs: Map<string, KnownAppEpoch> | null;
+  /** The app epochs that were last seen in force, by application id. */
+  readonly appEpochs: Map<string, KnownAppEpoch>;
   /** The last root that was prepared, which app-epochs.json also records. */
   readonly preparation: Preparation | undefined;
   /** The edits of a policy file since it was last seen in force. The oldest comes first. */
@@ -129,7 +129,7 @@ export function recordsOf(fleet: Folder): Records {
     },
     get appEpochs() {
       const file = read(APP_EPOCHS, z.object({ apps: z.record(z.string(), appEpochSchema) }));
-      return file === null ? null : new Map(Object.entries(file.apps));
+      return new Map(Object.entries(file?.apps ?? {}));
     },
     get preparation() {
       return read(APP_EPOCHS, z.object({ preparation: preparationSchema.optional().catch(undefined) }))?.preparation;
@@ -160,7 +160,7 @@ function readTokens(directory: string): TokenFile[] {
 /**
  * The first safe root epoch, as the name of an admin token shows it; 0 if none does. The machines after a leak get
  * admin-<epoch>.token, and such a file counts only if a machine's record has its hash. Until the new root exists, and
- * in a folder of dstack-node 0.5, nothing else shows that epoch.
+ * in a folder without leaked-roots.json, nothing else shows that epoch.
  */
 function epochOfMachinesAfterLeak(directory: string): number {
   if (globSync('secrets/admin-[1-9]*.token', { cwd: directory }).length === 0) return 0;
@@ -232,6 +232,8 @@ export async function clearUncheckedRootLeak(fleet: Folder, name: string): Promi
       file.machines.filter((one) => one !== name),
     );
 }
+
+export const hasAppEpochsFile = ({ directory }: Folder): boolean => existsSync(join(directory, APP_EPOCHS));
 
 export function saveAppEpochs(
   fleet: Folder,

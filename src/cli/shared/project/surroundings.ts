@@ -36,7 +36,7 @@ export interface Neighbour {
 }
 
 /**
- * A policy has only hashes, and its released readers refuse any further field. So what a listed version is can be learnt
+ * A policy has only hashes, and its readers refuse any further field. So what a listed version is can be learnt
  * only from a file with that hash. Copies of a project tend to lie side by side. Those folders may belong to anybody, so
  * one that cannot be read is skipped.
  */

@@ -36,7 +36,7 @@ export function platformDenialReasons(
     return denied(`platform ${platform} is not allowed by this policy entry`);
   if (platform !== 'gcp-tdx' || rules.gcpProjects === null) return [];
   if (gcpProject === undefined)
-    return denied('this KMS cannot check gcpProjects of the policy: it needs dstack-node 0.6 or later');
+    return denied('this KMS cannot check gcpProjects of the policy: it must be dstack-node');
   if (gcpProject === '')
     return denied(
       "the certificate of the machine's vTPM names no Google Cloud project, or is not marked as production",

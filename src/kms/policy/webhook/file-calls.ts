@@ -10,7 +10,7 @@ import type { SignOfRoot } from '../sign-of-root.js';
 import { defaultPlatformReasons } from '../file/platform-denial-reasons.js';
 import { concernsIn } from './service-concerns.js';
 import { SharedRequests } from './shared-requests.js';
-import { epoch, extensions, hasFileCalls, REQUEST_ID } from './webhook-calls.js';
+import { epoch, extensions, hasFileCalls } from './webhook-calls.js';
 import { type WebhookExchange, type WebhookResponse, withRevision } from './webhook-exchange.js';
 
 const roots = z.strictObject({
@@ -80,7 +80,6 @@ const decision = z.union([
   }),
 ]);
 const platformsResponse = z.object({ namesPlatforms: z.boolean().optional() });
-const digestResponse = z.object({ policyDigest: hexText(32).nullable().catch(null) });
 const keyResponse = z.object({ exists: z.boolean() });
 const leaksResponse = z.object({ leaks: z.record(z.string().regex(/^[0-9a-f]{40}$/), epoch) });
 
@@ -92,10 +91,10 @@ export class FileCalls {
   areOffered = false;
   /** True from then until another service has decided. A proxy's error in between lifts no rule. */
   areInForce = false;
-  /** The policy digest of a service that lists no leaks, null if it has none, and "" for any other service. */
-  unlistedDigest: string | null = '';
-  /** `unknown`: the service is down, or of 0.4, which repeats no request's id. Either can change in any second. */
-  #listsLeaks: boolean | 'unknown' = 'unknown';
+  /** True for a service of another make, which lists no leaks. */
+  listsNoLeaks = false;
+  /** True once the service has described itself as ours, until it lacks the call. */
+  #listsLeaks = false;
   #leaksPage = 0;
   readonly #exchange: WebhookExchange;
   readonly #requests = { app: new SharedRequests(), kms: new SharedRequests(), key: new SharedRequests() };
@@ -149,16 +148,15 @@ export class FileCalls {
   }
 
   async nextLeakMarks(): Promise<Record<string, number>> {
-    if (this.#listsLeaks === 'unknown' || (!this.#listsLeaks && this.areOffered)) {
+    if (!this.#listsLeaks && (!this.listsNoLeaks || this.areOffered)) {
       const about = await this.#exchange('', null);
-      if (hasFileCalls(about)) this.#listsLeaks = REQUEST_ID.member in Object(about.json) || 'unknown';
-      else if (about.status === 200) this.#listsLeaks = false;
-      if (this.#listsLeaks !== 'unknown') this.unlistedDigest = this.#listsLeaks ? '' : null;
-      else if (about.status === 200) this.unlistedDigest = about.read(digestResponse).policyDigest;
+      this.#listsLeaks = hasFileCalls(about);
+      // An error says nothing about the make of the service.
+      if (this.#listsLeaks || about.status === 200) this.listsNoLeaks = !this.#listsLeaks;
     }
-    if (this.#listsLeaks !== true) return {};
+    if (!this.#listsLeaks) return {};
     const response = await this.#exchange('file/leaks', JSON.stringify({ page: this.#leaksPage++ }));
-    if (response.status === 404) this.#listsLeaks = 'unknown';
+    if (response.status === 404) this.#listsLeaks = false;
     return response.read(leaksResponse).leaks;
   }
 

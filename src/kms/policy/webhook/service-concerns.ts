@@ -48,23 +48,21 @@ const WORDS: ReadonlyMap<string, readonly [reason: string, remedy: string]> = ne
 const answer = z.object({
   policyFileCalls: z.number(),
   concerns: z.array(z.string().regex(/^[\w-]{1,64}$/)).max(16),
-  certificateEnd: z.iso.datetime().optional().catch(undefined),
   concernEnds: z.record(z.string(), z.iso.datetime()).catch({}),
 });
 
 export type ServiceWarning = Problem & { readonly code: string };
 
-/** Empty for the answer of any other service, or of release 0.4. */
+/** Empty for the answer of any other service. */
 export function concernsIn(json: unknown): readonly ServiceWarning[] {
-  const { concerns = [], certificateEnd, concernEnds = {} } = answer.safeParse(json).data ?? {};
+  const { concerns = [], concernEnds = {} } = answer.safeParse(json).data ?? {};
   const ends = new Map(Object.entries(concernEnds));
   return concerns.map((code) => {
     const [words, remedy] = WORDS.get(code) ?? [`reports ${code}`, 'see its log'];
     const reason = `the policy service ${words}`;
     const lost = code === 'went-back' ? rememberedIn(json) : null;
     const step = lost === null ? remedy : `it has served revision ${lost.number}. ${recoveryAdvice(lost)}`;
-    const end = code.startsWith('certificate-') ? certificateEnd : ends.get(code);
-    const detail = `${reason}: ${step.replace('<end>', end ?? 'an unknown time')}`;
+    const detail = `${reason}: ${step.replace('<end>', ends.get(code) ?? 'an unknown time')}`;
     return { code, status: 'warning', reason, detail };
   });
 }

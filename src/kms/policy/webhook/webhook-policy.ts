@@ -170,7 +170,7 @@ export function createWebhookPolicy({
       },
       leakedAppEpoch: async (appId, sender) => (await epochsOf(appId, sender)).leakedAppEpoch,
       nextLeakMarks: () => file.nextLeakMarks(),
-      unlistedPolicy: () => file.unlistedDigest ?? urlDigest,
+      unlistedPolicy: () => (file.listsNoLeaks ? urlDigest : ''),
     },
     async currentRoot() {
       if ((await generation()) === 'bootAuth') return undefined;

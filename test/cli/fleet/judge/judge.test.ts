@@ -13,7 +13,6 @@ import {
   held,
   statusWith,
   replica,
-  released,
   lost,
   FILE,
   ROTATED,
@@ -35,10 +34,7 @@ function problemsOf(replicas: Replica[], more: Partial<Picture> = {}): string {
 
 it.each<[string, Replica[], Partial<Picture>, string]>([
   ['a sound fleet', [A, B], {}, ''],
-  ['a sound fleet of 0.4', [released('a'), released('b')], {}, ''],
   ['one machine twice', [A, replica('b', { id: 'a' })], {}, 'SAME_MACHINE b'],
-  ['the same with 0.4', [released('a'), released('b', 'a')], {}, 'SAME_MACHINE b'],
-  ['the admin port of another 0.4', [released('a'), released('b', 'b', 'a')], {}, 'OTHER_MACHINE b'],
   ['a leaving address that leads to a replica', [A], { leaving: [{ ...B, id: 'a' }] }, 'SAME_MACHINE b, NOT_RETIRED b'],
   ['a renamed entry', [A], { leaving: [{ ...A, name: 'b' }] }, 'NOT_RETIRED b'],
   [
@@ -47,7 +43,7 @@ it.each<[string, Replica[], Partial<Picture>, string]>([
     { savedLogs: new Map(Object.entries({ a: ['b'], b: ['a'] })) },
     'OTHER_MACHINE a, OTHER_MACHINE b',
   ],
-  ['a log that 0.4 saved twice', [A, B], { savedLogs: new Map(Object.entries({ a: ['a'], b: ['a'] })) }, ''],
+  ['a log that was saved twice', [A, B], { savedLogs: new Map(Object.entries({ a: ['a'], b: ['a'] })) }, ''],
 
   ['another policy', [replica('a', { policyDigest: 'other' })], {}, 'POLICY_DIFFERS p'],
   ['an edit under way', [replica('a', { policyDigest: 'before' })], {}, 'POLICY_UNDELIVERED p'],

@@ -16,7 +16,6 @@ it.each([0, 1, 3_000])('any three pages in a row have all of %i marks', async (c
 
 it.each([
   ['is down', 502, {}, 4 + 2 + 2, /^$/],
-  ['is of 0.4', 200, { policyFileCalls: 1, policyDigest: 'a'.repeat(64) }, 3, /^a{64}$/],
   ['is of another make', 200, {}, 1, /^[0-9a-f]{64}$/],
 ])('a service that %s gets only its usual request', async (_, status, body, count, name) => {
   const [server, paths] = [await startFakeServer(), [] as unknown[]];

@@ -19,7 +19,6 @@ const { appId } = MACHINE;
 
 describe('the leak records of a service', () => {
   const CURRENT = responseOf(200, { ...FILE_CALLS, dstackRequestId: 'id' });
-  const WITHOUT_IDS = responseOf(200, { ...FILE_CALLS, policyDigest: HASH });
   const [OF_ANOTHER_MAKE, DOWN] = [responseOf(200), responseOf(502)];
 
   function service(about: WebhookResponse) {
@@ -29,10 +28,10 @@ describe('the leak records of a service', () => {
       asked.push(body ?? 'about');
       return path === '' ? answers.about : answers.leaks;
     });
-    /** What was asked, what was learnt, and the digest of a policy whose leaks are unknown. */
+    /** What was asked, what was learnt, and whether the service lists no leaks. */
     const turn = async () => {
       const leaks = await calls.nextLeakMarks().catch(() => 'failed');
-      return [asked.splice(0).join(' '), leaks, calls.unlistedDigest];
+      return [asked.splice(0).join(' '), leaks, calls.listsNoLeaks];
     };
     return { answers, calls, turn };
   }
@@ -40,32 +39,32 @@ describe('the leak records of a service', () => {
   it('are read page by page, and the service is looked at again when it loses the call', async () => {
     const { answers, calls, turn } = service(CURRENT);
     calls.areOffered = true;
-    expect(await turn()).toEqual(['about {"page":0}', { [appId]: 7 }, '']);
+    expect(await turn()).toEqual(['about {"page":0}', { [appId]: 7 }, false]);
     for (const id of [`0${appId}`, `${appId}z`]) {
       answers.leaks = responseOf(200, { leaks: { [id]: 7 } });
-      expect(await turn()).toEqual([expect.stringMatching(/^{"page":[12]}$/), 'failed', '']);
+      expect(await turn()).toEqual([expect.stringMatching(/^{"page":[12]}$/), 'failed', false]);
     }
-    Object.assign(answers, { leaks: responseOf(404), about: WITHOUT_IDS });
-    expect(await turn()).toEqual(['{"page":3}', 'failed', '']);
-    expect(await turn()).toEqual(['about', {}, HASH]);
+    Object.assign(answers, { leaks: responseOf(404), about: OF_ANOTHER_MAKE });
+    expect(await turn()).toEqual(['{"page":3}', 'failed', false]);
+    expect(await turn()).toEqual(['about', {}, true]);
   });
 
   it('are unknown while it is down, and it is asked again', async () => {
     const { answers, turn } = service(DOWN);
-    expect(await turn()).toEqual(['about', {}, '']);
+    expect(await turn()).toEqual(['about', {}, false]);
     answers.about = CURRENT;
-    expect(await turn()).toEqual(['about {"page":0}', { [appId]: 7 }, '']);
+    expect(await turn()).toEqual(['about {"page":0}', { [appId]: 7 }, false]);
   });
 
   it('of another make are not asked for, until a decision shows that ours has replaced it', async () => {
     const { answers, calls, turn } = service(OF_ANOTHER_MAKE);
     expect([await turn(), await turn()]).toEqual([
-      ['about', {}, null],
-      ['', {}, null],
+      ['about', {}, true],
+      ['', {}, true],
     ]);
     answers.about = CURRENT;
     calls.areOffered = true;
-    expect(await turn()).toEqual(['about {"page":0}', { [appId]: 7 }, '']);
+    expect(await turn()).toEqual(['about {"page":0}', { [appId]: 7 }, false]);
   });
 });
 

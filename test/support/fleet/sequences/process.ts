@@ -4,10 +4,6 @@ import { once } from 'node:events';
 import { text } from 'node:stream/consumers';
 import { DSTACK } from '../../bin/command.js';
 
-/** The program of the workstation. The machines always run today's. */
-const WORKSTATION = process.env['FLEET_DSTACK'] ?? DSTACK;
-export const IS_TODAYS = WORKSTATION === DSTACK;
-
 /** Standard input closes however the test ends, so no process outlives it. */
 const END_WITH_TEST = "process.stdin.on('end', () => process.kill(process.pid, 'SIGKILL')).resume().unref();";
 
@@ -48,7 +44,7 @@ export function startKms(surroundings: Surroundings): ChildProcessWithoutNullStr
 }
 
 export async function runCommand(args: readonly string[], surroundings: Surroundings): Promise<Ended> {
-  const child = start(WORKSTATION, args, surroundings);
+  const child = start(DSTACK, args, surroundings);
   const [stdout, stderr] = await Promise.all([text(child.stdout), text(child.stderr), once(child, 'close')]);
   return { status: child.exitCode, stdout, stderr };
 }

@@ -1,8 +1,6 @@
 // An operator who wants one command to succeed, and does nothing but what its findings say.
 import { setTimeout as delay } from 'node:timers/promises';
-import { stepsOfGuides } from './guides.js';
 import type { Oracle } from './oracle.js';
-import { IS_TODAYS } from './process.js';
 import { type Errand, type Finding, REMEDIES } from './remedies.js';
 import type { Site } from './site.js';
 
@@ -74,8 +72,7 @@ async function attempt({ site, oracle, note }: World, errand: Errand) {
   site.trace.push(`  fleet ${args.join(' ')} -> ${status} (${seconds} s) ${codes}`);
   note(`${words.filter((word) => !/\d/.test(word)).join(' ')} -> ${status}`);
   await judge(status);
-  // The guides must not hide that one of today's commands has stopped without advice.
-  const findings = given ?? (IS_TODAYS || status === 0 ? [] : stepsOfGuides(errand, status, json.next));
+  const findings = given ?? [];
   // A doubt about a prepared root ends with its activation, which `status` names as the next command.
   const last = status === 3 && typeof json.next === 'string' ? [json.next] : [];
   const next = last.map((command) => ({ code: 'NEXT_COMMAND', subject: '', remedy: 'run', command }));

@@ -5,7 +5,6 @@ import { aggregatedMeasurement } from '../../../../src/attestation/wire/aggregat
 import { hex } from '../../../../src/lib/encoding/hex.js';
 import { SIDES } from './network.js';
 import { HAND_MADE, readPolicy, writePolicy } from './policies.js';
-import { IS_TODAYS } from './process.js';
 import type { Site } from './site.js';
 
 export interface Finding {
@@ -139,7 +138,6 @@ const POLICY_EDITS: Readonly<Record<string, Remedy>> = {
 function registration(site: Site, epoch: number, listed: readonly (string | undefined)[]): string {
   const file = String(site.rootFiles[epoch]);
   const command = `register-root ${file} --root-epoch ${epoch}`;
-  if (!IS_TODAYS) return command;
   const { attestation = '' } = JSON.parse(readFileSync(resolve(site.folder, file), 'utf8'));
   const isListed = listed.includes(hex(aggregatedMeasurement(Buffer.from(attestation, 'hex'))));
   return `${command} ${isListed ? '--config fleet.toml' : '--insecure-unverified'}`;

@@ -5,7 +5,7 @@ import { type Application, listed } from './application.js';
 
 /** A rule for a misspelt name leaves the variable that was meant without one. Any mention of a name counts as a use. */
 export function* unusedRuleWarnings({ document, entries, script }: Application): Iterable<string> {
-  // Released applications start with such an entry, so it is not refused.
+  // Applications start with such an entry, so it is not refused.
   const malformed = entries.filter((entry) => !hasRule(entry) && !isVariableName(entry));
   if (malformed.length > 0)
     yield `allowed_envs has ${listed(

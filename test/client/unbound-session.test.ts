@@ -1,6 +1,4 @@
 import { expect, it } from 'vitest';
-import { NO_CERTIFICATES } from '../../src/attestation/certificate-fetcher.js';
-import { saysNoLookups } from '../../src/client/released-sentences.js';
 import { attestedClient, machineOf, testApp } from '../support/development-kms.js';
 import { startImpostor } from '../support/kms/impostor.js';
 import { Replica, STANDALONE } from '../support/kms/replica.js';
@@ -20,8 +18,7 @@ it('a KMS that wants the session bound says so by a code, and no other refusal h
 
 it.each([
   ['the code, in any words', { error: 'bind first', reason: 'SESSION_NOT_BOUND' }, true],
-  ['the words of a released KMS', { error: 'App not allowed: session is not bound: bind it' }, true],
-  ['neither', { error: 'the TCB is out of date' }, false],
+  ['no code', { error: 'session is not bound' }, false],
 ])('whether the client binds after a refusal with %s', async (_, refusal, binds) => {
   const kms = new Replica({ core: STANDALONE });
   kms.policy = '{}';
@@ -31,9 +28,4 @@ it.each([
   const client = clientOn(Number(new URL(server.url).port), machineOf(APP), null);
   await expect(client.getKey('a')).rejects.toMatchObject({ name: 'KmsClientError', kmsCode: 'UNAUTHORIZED' });
   expect(server.asked.includes('GetSessionChallenge')).toBe(binds);
-});
-
-it("today's agent still says that it looks up no certificates", async () => {
-  const lookup = NO_CERTIFICATES.fetch as () => Promise<unknown>;
-  await expect(lookup()).rejects.toSatisfy(saysNoLookups);
 });
