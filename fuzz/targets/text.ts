@@ -6,6 +6,7 @@ import { readJson, reportRepeats } from '../../src/lib/encoding/json.js';
 import { parseBoundedJson } from '../../src/lib/encoding/json-limits.js';
 import { jsonMemberText } from '../../src/lib/encoding/json-member.js';
 import { unwrapResponse } from '../../src/lib/encoding/saved-response.js';
+import { decodeText } from '../../src/lib/encoding/text.js';
 import { readTime } from '../../src/lib/encoding/time.js';
 import { mutateJson } from '../engine/codec-mutator.js';
 import { anyOf, textOf } from '../engine/properties.js';
@@ -41,7 +42,7 @@ export const target: Target = {
     checkMembers(textOf(body));
     anyOf(refusals, [
       () => void readJson(body, reportRepeats(ignore)),
-      () => void readToml(body, ignore),
+      () => void readToml(decodeText(body)),
       () => check(Number.isFinite(readTime(textOf(body)).getTime()), 'a time is valid'),
       () => void readHost(textOf(body)),
       () => void readHex(textOf(body)),

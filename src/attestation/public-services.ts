@@ -1,3 +1,4 @@
+import { backoff } from '../lib/async/backoff.js';
 import { ByteWriter } from '../lib/encoding/byte-writer.js';
 import { retryAfterMs } from '../lib/encoding/retry-after.js';
 import { messageChain } from '../lib/errors/base.js';
@@ -125,7 +126,8 @@ async function get(...request: Parameters<typeof getOnce>): Promise<PccsAnswer> 
     const answer = await getOnce(...request);
     if (!TRANSIENT.has(answer.status) || retry === RETRIES) return answer;
     // A browser may hide Retry-After. The pauses after a 429 still add up to more than AMD's ten seconds.
-    const pauseMs = retryAfterMs(answer.headers) ?? (answer.status === 429 ? 500 : 100) * 2 ** retry;
+    const range = { first: answer.status === 429 ? 800 : 100, most: MAX_WAIT_MS };
+    const pauseMs = retryAfterMs(answer.headers) ?? backoff(retry + 1, range, Math.random);
     if ((waitedMs += pauseMs) > MAX_WAIT_MS) return answer;
     await new Promise((resolve) => setTimeout(resolve, pauseMs));
   }

@@ -1,7 +1,7 @@
 import { setTimeout as sleep } from 'node:timers/promises';
+import { backoff } from '../lib/async/backoff.js';
 import { isError, messageChain } from '../lib/errors/base.js';
 import { KmsClientError } from '../lib/errors/kms-client-error.js';
-import { backoff } from '../lib/async/timing.js';
 import { firstToDeliver } from './first-to-deliver.js';
 import { inLookupOrder, type KmsLookup } from './lookup-order.js';
 

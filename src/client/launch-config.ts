@@ -1,4 +1,5 @@
 import { join } from 'node:path';
+import { decodeText } from '../lib/encoding/text.js';
 import { ConfigError } from '../lib/errors/config-error.js';
 import { FileError, readWholeFile } from '../lib/files/read-file.js';
 import { MAX_SYS_CONFIG_BYTES, parseSysConfig, type SysConfig } from './sys-config.js';
@@ -19,7 +20,7 @@ export async function readLaunchConfig(
 ): Promise<LaunchConfig> {
   const path = file ?? join(environment['DSTACK_HOST_SHARED_DIR'] || '/dstack/.host-shared', '.sys-config.json');
   try {
-    const { vmConfig, mrConfig } = parseSysConfig((await readWholeFile(path, MAX_SYS_CONFIG_BYTES)).toString());
+    const { vmConfig, mrConfig } = parseSysConfig(decodeText(await readWholeFile(path, MAX_SYS_CONFIG_BYTES)));
     return { vmConfig, mrConfig };
   } catch (cause) {
     if (file === undefined && cause instanceof FileError && cause.code === 'FILE_ABSENT') return NO_LAUNCH_CONFIG;

@@ -56,12 +56,16 @@ export const ENCLAVE_COMPOSE: AppCompose = {
  * Reads `app-compose.json` (notes/guest-agent.md section 3.2).
  * @throws ConfigError CONFIG_MALFORMED (size, UTF-8, JSON) or CONFIG_INVALID naming the key
  */
-export function parseAppCompose(bytes: Uint8Array, onMistake?: (mistake: string) => void): AppCompose {
+export function parseAppCompose(
+  bytes: Uint8Array,
+  onMistake?: (mistake: string) => void,
+  path = 'app-compose.json',
+): AppCompose {
   if (bytes.length > MAX_COMPOSE_BYTES)
     throw new ConfigError('CONFIG_MALFORMED', `app compose: larger than ${MAX_COMPOSE_BYTES} bytes`);
   const text = readOrThrow(
     () => decodeExactText(bytes),
-    (reason) => new ConfigError('CONFIG_MALFORMED', `app compose ${reason}`),
+    (reason) => new ConfigError('CONFIG_MALFORMED', `${path} ${reason}`),
   );
   const file = parseJsonDocument(text, 'app compose', onMistake);
   const manifestVersion = readManifestVersion(file);

@@ -49,7 +49,7 @@ export function createDomainKeyDeriver({
   const cache = new BoundedMap<DomainKey>(CACHED_KEYS);
   const derive = (domain: string, algorithm: KeyAlgorithm): DomainKey => {
     const info = lengthPrefixed('dstack-guest-v1-key', algorithm, domain);
-    const key = hkdfSha256(k256Key, [info], 32, HKDF_SALT.guestV1);
+    const key = hkdfSha256(k256Key, [info], HKDF_SALT.guestV1);
     const publicKey = publicKeyOf(key, algorithm);
     const claim = keccak256(lengthPrefixed('dstack-guest-v1-key-claim', algorithm, domain, publicKey));
     const signatureChain = [signSecp256k1Recoverable(claim, k256Key), k256Signature] as const;

@@ -1,8 +1,9 @@
 import type { KmsConfig } from '../kms/config/kms-config.js';
 import { messageChain } from '../lib/errors/base.js';
 import type { Onboarding } from './onboarding.js';
-import { backoff, SYSTEM_TIMING, type Timing } from '../lib/async/timing.js';
+import { SYSTEM_TIMING, type Timing } from '../lib/async/timing.js';
 import { type CredentialFiles, joinCredentials } from '../kms/roots/join-credentials.js';
+import { backoff } from '../lib/async/backoff.js';
 import type { Log } from '../lib/log/log.js';
 
 /** Milliseconds between two rounds through `core.join`. */

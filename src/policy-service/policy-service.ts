@@ -136,7 +136,11 @@ interface Identity extends TlsIdentity {
 
 /** OpenSSL reads it, since this certificate may be of any kind that OpenSSL serves. */
 function readIdentity(paths: NonNullable<PolicyServiceOptions['tls']>): Identity {
-  const read = (path: string): string => decodeText(readWholeFileSync(path, MAX_PEM_BYTES));
+  const read = (path: string): string =>
+    readOrThrow(
+      () => decodeText(readWholeFileSync(path, MAX_PEM_BYTES)),
+      (reason) => new CommandError('USAGE', `${path} ${reason}`),
+    );
   const [cert, key] = [read(paths.cert), read(paths.key)];
   try {
     const leaf = new X509Certificate(cert);

@@ -53,12 +53,11 @@ const RESULTS: readonly (readonly [string, number, RegExp | { readonly sameAs: s
   ['Asia/Tokyo', 0, { sameAs: 'dstack audit export clean/audit' }],
   ['0X12AB', 200, /"quote"/],
   ['policy/bom', 0, /^0 applications/],
-  // It is read, and its entry names no devices.
-  ['policy/utf16', 1, /^apps\.(a0){20}\.allowAnyDevice: must be/],
-  ['utf16.toml', 0, /^OK/],
-  ['latin1', 2, /not UTF-8, line 2/],
+  ['policy/utf16', 1, /utf16\.json is not UTF-8 text: save it as UTF-8/],
+  ['utf16.toml', 2, /utf16\.toml is not UTF-8 text: save it as UTF-8/],
+  ['latin1', 2, /latin1\.toml is not UTF-8 text: save it as UTF-8/],
   ['UPPER', 0, /^OK/],
-  ['evidence/utf16', 0, ACCEPTED],
+  ['evidence/utf16', 2, /utf16\.json.*save it as UTF-8/],
   ['curl-i', 0, ACCEPTED],
   ['gpus-bom', 0, ACCEPTED],
   ['event-log-as-list', 0, ACCEPTED],
@@ -112,15 +111,15 @@ function shell(command: string): Promise<Outcome> {
   });
 }
 
-/** These files are fragments, and a KMS needs a policy and an admin token. Both are appended, in the file's encoding. */
-const FRAGMENT = /(?<=config check kms )config\/(?:address-with-port|tilde|policy-without-type|utf16|UPPER)\.\w+/;
+/** These files are fragments, and a KMS needs a policy and an admin token. Both are appended. */
+const FRAGMENT = /(?<=config check kms )config\/(?:address-with-port|tilde|policy-without-type|UPPER)\.\w+/;
 
 function completed(name: string): string {
   const saved = readFileSync(inputPath(name));
   const policy = saved.includes('auth_api') ? '' : '[core.auth_api.webhook]\nurl = "http://127.0.0.1:1"\n';
   const more = `\n[core.admin]\nauth_token_hash = "${'ab'.repeat(32)}"\n${policy}`;
   const path = join(directory.path, basename(name));
-  writeFileSync(path, Buffer.concat([saved, Buffer.from(more, saved[0] === 0xff ? 'utf16le' : 'utf8')]));
+  writeFileSync(path, Buffer.concat([saved, Buffer.from(more)]));
   return path;
 }
 

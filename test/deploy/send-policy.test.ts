@@ -115,15 +115,6 @@ it.each([
   expect(fs.readdirSync(join(copy, '..'))).toEqual(['policy.json']);
 });
 
-it('shows the changes of a copy in UTF-16', async () => {
-  const { master, copy, run } = await site();
-  const save = (path: string, rules: object) =>
-    fs.writeFileSync(path, `\ufeff${JSON.stringify(withApp(rules), null, 2)}`, 'utf16le');
-  save(master, {});
-  save(copy, { composeHashes: [] });
-  expect(run(SEND?.command)).toMatchObject({ status: 1, stderr: expect.stringMatching(/\+ +"composeHashes": \[\]/) });
-});
-
 it('writes a file of this machine, also through a link', async () => {
   const { at, copy, run, editMaster } = await site();
   fs.symlinkSync(copy, at("owner's home/link"));

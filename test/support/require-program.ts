@@ -8,6 +8,7 @@ const PROBES = {
   cargo: '--version',
   flock: '--version',
   go: 'version',
+  iconv: '--version',
   h2load: '--version',
   haproxy: '-v',
   jq: '--version',

@@ -161,7 +161,7 @@ test(
 
       const { attestation } = JSON.parse(await readFile(at('answer.json'), 'utf8')) as { attestation: string };
       const payload = `{"evidence_list":${await readFile(bare, 'utf8')}}`;
-      await writeFile(at('saved.json'), `\ufeff${JSON.stringify({ attestation, nvidia_payload: payload })}`, 'utf16le');
+      await writeFile(at('saved.json'), `\ufeff${JSON.stringify({ attestation, nvidia_payload: payload })}`);
       await Promise.all([enter(page, 'challenge', ''), enter(page, 'app-id', APP_ID)]);
       const unbound = await verifySaved(page, at('saved.json'));
       expect(unbound.summary).toMatch(/^REFUSED .*reports of 2 genuine GPUs.*binds them to this machine/);

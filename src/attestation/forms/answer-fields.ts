@@ -1,8 +1,9 @@
 import { isJsonObject } from '../../lib/encoding/json-fields.js';
+import { readJson } from '../../lib/encoding/json.js';
 import { readOrThrow } from '../../lib/errors/format-error.js';
 import { VerifyInputError } from '../../lib/errors/verify-input-error.js';
-import { MAX_EVIDENCE_BYTES, readAnswerJson } from './answer-json.js';
 import { bytesOfNumbers, bytesOfText, isOddHex, ODD_HEX } from './byte-text.js';
+import { MAX_EVIDENCE_BYTES } from './unwrap.js';
 
 // Readers of the fields of a JSON answer, by their names in snake case or, as in proto3 JSON, camel case. A field that is
 // missing, null or "" is absent. One of another type never is: that throws VerifyInputError INPUT_UNREADABLE.
@@ -60,7 +61,7 @@ export function objectIn(answer: Fields, name: string): Fields | null {
   const parsed =
     typeof value === 'string'
       ? readOrThrow(
-          () => readAnswerJson(value),
+          () => readJson(value),
           (reason) => badField(name, reason),
         )
       : value;

@@ -1,8 +1,8 @@
 import { isJsonObject } from '../../lib/encoding/json-fields.js';
 import { camelCase } from './answer-fields.js';
-import { MAX_EVIDENCE_BYTES } from './answer-json.js';
 import { bytesOfNumbers, bytesOfText } from './byte-text.js';
 import { evidenceKind } from './evidence.js';
+import { MAX_EVIDENCE_BYTES } from './unwrap.js';
 
 const MAX_DEPTH = 6;
 const MAX_PLACES = 16;

@@ -1,11 +1,13 @@
 import { MAX_AGENT_RESPONSE_BYTES } from '../../lib/encoding/compose-limits.js';
+import { readJson } from '../../lib/encoding/json.js';
 import { unwrapResponse } from '../../lib/encoding/saved-response.js';
 import { orNull } from '../../lib/errors/base.js';
 import { FormatError, readOrThrow } from '../../lib/errors/format-error.js';
 import { VerifyInputError } from '../../lib/errors/verify-input-error.js';
-import { MAX_EVIDENCE_BYTES, readAnswerJson } from './answer-json.js';
 import { evidenceKind } from './evidence.js';
 
+/** Bytes. The longest form is a JSON answer with the largest attestation in hex, its event log and configuration. */
+export const MAX_EVIDENCE_BYTES = 8 * 1024 * 1024;
 /** Bytes. Only an answer with a compose file may be longer than `MAX_EVIDENCE_BYTES`. */
 export const MAX_INPUT_BYTES = MAX_AGENT_RESPONSE_BYTES;
 /** Longest text of a server's error that is repeated. */
@@ -40,7 +42,7 @@ export function unwrap(input: Uint8Array): Unwrapped {
   if (text === '') throw noEvidence('there is nothing in it');
   if (!STARTS_AS_JSON.test(text)) return { form: 'text', text };
   const value = readOrThrow(
-    () => readAnswerJson(text),
+    () => readJson(text),
     (reason) => noEvidence(`it begins like JSON but ${reason}`),
   );
   return { form: 'json', value };

@@ -1,6 +1,8 @@
 import { sha256 } from '../../lib/crypto/sha256.js';
 import { hex } from '../../lib/encoding/hex.js';
+import { decodeText } from '../../lib/encoding/text.js';
 import { DstackError, orNull } from '../../lib/errors/base.js';
+import { readOrThrow } from '../../lib/errors/format-error.js';
 import { VerifyInputError } from '../../lib/errors/verify-input-error.js';
 import { parseCertificate } from '../../lib/x509/certificate.js';
 import { parsePemChain } from '../../lib/x509/pem.js';
@@ -85,10 +87,12 @@ function unseen({ siteKeys = [] }: Findings, why: WithoutCertificate): Outcome {
 /** Of a chain, the first certificate is the server's. */
 function derOf(given: Uint8Array | string): Uint8Array {
   if (typeof given !== 'string' && given[0] === 0x30) return given;
-  const pem = typeof given === 'string' ? given : new TextDecoder().decode(given);
+  const unreadable = (reason: string): Error =>
+    new VerifyInputError('INPUT_UNREADABLE', `the server's certificate ${reason}`);
+  const pem = typeof given === 'string' ? given : readOrThrow(() => decodeText(given), unreadable);
   const chain = orNull(DstackError, () => parsePemChain(pem, MAX_CHAIN));
   if (chain !== null) return chain[0];
-  throw new VerifyInputError('INPUT_UNREADABLE', "the server's certificate is neither DER nor PEM");
+  throw unreadable('is neither DER nor PEM');
 }
 
 function keyOf(certificate: Uint8Array): TlsKey {

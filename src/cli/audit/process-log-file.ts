@@ -21,6 +21,6 @@ export async function processLogsIn(path: string): Promise<readonly ProcessAudit
   if (logs.length > 0) return logs;
   throw new CommandError(
     'USAGE',
-    `${name} has no lines with "msg":"audit": give the uncompressed output of a KMS with core.audit.insecure_no_disk, or the folder with the files audit-….jsonl`,
+    `${name} has no lines with "msg":"audit": give the uncompressed output of a KMS with core.audit.insecure_no_disk and save it as UTF-8, or give the folder with the files audit-….jsonl`,
   );
 }

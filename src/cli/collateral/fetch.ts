@@ -23,6 +23,7 @@ import { VerifyInputError } from '../../lib/errors/verify-input-error.js';
 import { type CollateralExitCode, explicitRoots, reported } from './command.js';
 import { contentsOfText } from './contents.js';
 import { describeCollateral } from './describe.js';
+import { checkEvidenceFile } from './evidence-file.js';
 import { recordGpuAnswers } from './gpus.js';
 import { importContents, importRevocations } from './import.js';
 import { refuseOlderSet } from './keep-newer.js';
@@ -69,6 +70,7 @@ export function runCollateralFetch(options: FetchOptions, io: CommandIo): Promis
     if (out === null && cacheDir === null && recording === null)
       throw new VerifyInputError('USAGE', 'one of --out, --cache-dir and --recording is needed');
     const evidence = options.evidence === null ? null : await readInput(options.evidence, io);
+    if (evidence !== null) checkEvidenceFile(evidence, String(options.evidence));
     const explicit = await explicitRoots(options.roots, io);
     const anchors = tdxRoots(explicit);
     const missingLists = new Set<string>();

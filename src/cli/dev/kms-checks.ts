@@ -1,6 +1,7 @@
 import { hkdfSync } from 'node:crypto';
 import { readFileSync, writeFileSync } from 'node:fs';
 import { join } from 'node:path';
+import { decodeText } from '../../lib/encoding/text.js';
 import type { System } from './bring-up.js';
 import {
   type Checks,
@@ -117,7 +118,7 @@ async function undeclared(client: Client): Promise<void> {
 }
 
 async function mistypedEntry(client: Client, other: Client, { appId, policyFile }: System): Promise<void> {
-  const policy = JSON.parse(readFileSync(policyFile, 'utf8')) as { readonly apps: object };
+  const policy = JSON.parse(decodeText(readFileSync(policyFile))) as { readonly apps: object };
   const mistyped = { ...policy, apps: { ...policy.apps, [appId]: { composeHashes: ['mistyped'] } } };
   await withPolicy(policyFile, JSON.stringify(mistyped), async () => {
     await refused(client, NAME, 'internal', 'INTERNAL_ERROR');

@@ -17,6 +17,7 @@ import type { AppCompose } from '../../guest-agent/app-compose.js';
 import { type CommandIo, readInput } from '../command-io.js';
 import type { CommandResult } from '../command-result.js';
 import { developmentSystem, inDevelopmentShell } from '../shared/development/system-file.js';
+import { latin1 } from '../../lib/encoding/bytes.js';
 import { interpolate, MissingVariable } from '../shared/compose/template.js';
 import { eachText } from '../shared/compose/tree.js';
 import { composeInside } from '../shared/compose/docker-compose.js';
@@ -164,7 +165,11 @@ function checkReplaceable(path: string): void {
   if (!existsSync(path)) return;
   const content = readWholeFileSync(path, MAX_ENVELOPE_BYTES);
   const text = tryRead(() => decodeText(content));
-  const isDotenv = typeof text === 'string' && /^[\w ]+=/m.test(text);
+  // A file of secrets that is not UTF-8 would pass for the binary format, but random bytes spell no assignment.
+  const isDotenv =
+    typeof text === 'string'
+      ? /^[\w ]+=/m.test(text)
+      : /\w=[ -~]{12}|\w{4}=[ -~]{6}|\w{9} ?=/.test(latin1(content).replaceAll('\0', ''));
   if (isDotenv || (content.length > 0 && tryRead(() => decodeEnvelope(content)) instanceof FormatError))
     throw new CommandError(
       'REFUSED',

@@ -5,8 +5,10 @@ import type { ExpectFile } from '../../attestation/verdict/expect-file.js';
 import { sha256 } from '../../lib/crypto/sha256.js';
 import { hex } from '../../lib/encoding/hex.js';
 import { printable } from '../../lib/encoding/printable.js';
+import { decodeText } from '../../lib/encoding/text.js';
 import { messageChain } from '../../lib/errors/base.js';
 import { CommandError } from '../../lib/errors/command-error.js';
+import { tryRead } from '../../lib/errors/format-error.js';
 import { type CommandIo, readInput } from '../command-io.js';
 import type { CommandResult } from '../command-result.js';
 import { hasLeaked, isPending, leakedPinWarning } from '../shared/development/roots.js';
@@ -184,9 +186,10 @@ function readPublished(folder: string): ExpectFile {
   }
 }
 
-/** Git may have changed the line ends. */
-const hasText = (path: string, text: string): boolean =>
-  existsSync(path) && readFileSync(path, 'utf8').replaceAll('\r\n', '\n') === text;
+/** Git or an editor may have changed the line ends. */
+function hasText(path: string, text: string): boolean {
+  return existsSync(path) && tryRead(() => decodeText(readFileSync(path)).replaceAll('\r\n', '\n')) === text;
+}
 
 function productionFilesIn(folder: string): CommandError {
   return new CommandError(

@@ -32,6 +32,7 @@ import { type ExpectedOptions, expectedOf, hexOption } from './options.js';
 import { verdictJson, verdictText } from './print.js';
 import { type ImageOptions, imagesOf, osImageOf } from '../shared/evidence/os-image.js';
 import { withPublished } from '../../attestation/verdict/published.js';
+import { checkEvidenceFile } from '../collateral/evidence-file.js';
 import { type SnpCommandOptions, snpOptionsOf } from './sev-snp.js';
 import { type SourceOptions, sourcesOf } from '../collateral/sources.js';
 
@@ -186,6 +187,7 @@ async function judge(file: string, options: AnswerOptions, io: CommandIo): Promi
       `there is no file ${file}; for a server, write https://${file}, or http://${file} if it has no TLS`,
     );
   });
+  checkEvidenceFile(evidence, file);
   return judgeAnswer(evidence, options);
 }
 

@@ -51,7 +51,6 @@ function layoutsOf(json: unknown): readonly Change[] {
 /** Decoding has already dropped the file's own mark. */
 function encodingsOf([first]: Uint8Array): readonly Change[] {
   const mark = (text: string): string => `\ufeff${text}`;
-  if (first === 0xff || first === 0xfe) return [['saved as UTF-8 in place of UTF-16', KEEP[1]]];
   if (first !== 0xef) return [KEEP, ['with a byte order mark', mark]];
   return [
     ['', mark],

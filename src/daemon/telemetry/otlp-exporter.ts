@@ -3,7 +3,8 @@ import { JsonTraceSerializer, ProtobufTraceSerializer } from '@opentelemetry/otl
 import type { ReadableSpan, SpanExporter } from '@opentelemetry/sdk-trace-base';
 import { HttpClient, type HttpResponse } from '../../http/client/client.js';
 import { isCertificateRefused, NoResponse } from '../../http/client/failures.js';
-import { backoff, type BackoffRange, SYSTEM_TIMING, type Timing } from '../../lib/async/timing.js';
+import { backoff, type BackoffRange } from '../../lib/async/backoff.js';
+import { SYSTEM_TIMING, type Timing } from '../../lib/async/timing.js';
 import { retryAfterMs } from '../../lib/encoding/retry-after.js';
 import { messageChain } from '../../lib/errors/base.js';
 import type { Log } from '../../lib/log/log.js';

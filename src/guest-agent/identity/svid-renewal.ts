@@ -1,4 +1,4 @@
-import { backoff } from '../../lib/async/timing.js';
+import { backoff } from '../../lib/async/backoff.js';
 import { ServiceError } from '../../lib/errors/service-error.js';
 import type { PublishedBundle, Svid, SvidIssuer } from './svid-issuer.js';
 import { type TrustBundle, TrustedAuthorities } from './trusted-authorities.js';

@@ -1,6 +1,7 @@
 import type { Requester } from '../../attestation/evidence/evidence-source.js';
+import { backoff } from '../../lib/async/backoff.js';
 import { BoundedMap } from '../../lib/async/bounded-map.js';
-import { backoff, type Timing } from '../../lib/async/timing.js';
+import type { Timing } from '../../lib/async/timing.js';
 import { checkAudiences } from '../../lib/crypto/jwt-svid.js';
 import { messageChain } from '../../lib/errors/base.js';
 import { ServiceError } from '../../lib/errors/service-error.js';

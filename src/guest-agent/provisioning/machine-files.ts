@@ -10,7 +10,7 @@ import { MAX_SYS_CONFIG_BYTES, NO_SYS_CONFIG, parseSysConfig, type SysConfig } f
 /** The compose file of the application. @throws ConfigError */
 export function readCompose({ core }: AgentConfig, onProblem: (problem: string) => void): AppCompose {
   if (!isEnclave(core) || existsSync(core.composeFile))
-    return parseAppCompose(readConfiguredFile(core.composeFile, MAX_COMPOSE_BYTES), onProblem);
+    return parseAppCompose(readConfiguredFile(core.composeFile, MAX_COMPOSE_BYTES), onProblem, core.composeFile);
   if (core.provisioning.appId === '')
     throw new ConfigError(
       'CONFIG_INVALID',

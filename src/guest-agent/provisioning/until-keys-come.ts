@@ -1,5 +1,5 @@
 import { setTimeout as delay } from 'node:timers/promises';
-import { backoff, type BackoffRange } from '../../lib/async/timing.js';
+import { backoff, type BackoffRange } from '../../lib/async/backoff.js';
 import { DstackError } from '../../lib/errors/base.js';
 import { ConfigError } from '../../lib/errors/config-error.js';
 

@@ -113,7 +113,5 @@ export function recordRange(first: number, last: number): string {
 }
 
 function whyUnreadable(bytes: Buffer): string | null {
-  if (/^(efbbbf|fffe|feff)/.test(bytes.toString('hex', 0, 3)))
-    return 'it was saved as text with a byte order mark; copy it as a binary file';
   return unknownVersion(parseRecord(bytes.toString('utf8', 0, Math.max(0, bytes.indexOf(NEWLINE)))) ?? {});
 }

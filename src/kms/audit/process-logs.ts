@@ -133,11 +133,10 @@ function unwrap(stored: string): { readonly text: string; readonly continues: bo
 }
 
 async function* linesOf(input: AsyncIterable<Uint8Array> | Iterable<Uint8Array>): AsyncGenerator<string> {
-  let decoder: InstanceType<typeof TextDecoder> | undefined;
+  // A damaged byte must cost one line, and not the whole log. The chain of hashes shows each record that it has changed.
+  const decoder = new TextDecoder();
   let rest = '';
   for await (const chunk of input) {
-    // Windows PowerShell redirects into UTF-16.
-    decoder ??= new TextDecoder(chunk[0] === 0xff ? 'utf-16le' : chunk[0] === 0xfe ? 'utf-16be' : 'utf-8');
     const parts = decoder.decode(chunk, { stream: true }).split(/[\r\n]/);
     if (rest.length < MAX_LINE) rest += parts[0];
     for (const part of parts.slice(1)) {

@@ -2,9 +2,7 @@ import { createRequire } from 'node:module';
 import { Worker } from 'node:worker_threads';
 import { oneAtATime } from '../../lib/async/one-at-a-time.js';
 import type { PasswordCheck } from '../../http/caller/admin-credentials.js';
-import { readConfiguredFile } from '../../lib/config/load-file.js';
-import { decodeText } from '../../lib/encoding/text.js';
-import { tryRead } from '../../lib/errors/format-error.js';
+import { readConfiguredText } from '../../lib/config/load-file.js';
 
 const MAX_FILE_BYTES = 256 * 1024;
 /** Passwords that wait for their check; anybody who reaches the port can send them. */
@@ -23,11 +21,11 @@ const library = createRequire(import.meta.url).resolve('bcryptjs');
 /**
  * Checks passwords against an htpasswd file with bcrypt hashes, one at a time. The file is read for each, so that
  * changes count at once.
- * @throws ConfigError when there is no such file
+ * @throws ConfigError when there is no such file, or it is not UTF-8
  */
 export function htpasswdCheck(path: string): PasswordCheck {
   const hashOf = (user: string): string | undefined =>
-    readUsers(path)
+    readConfiguredText(path, MAX_FILE_BYTES)
       .split('\n')
       .map((line) => /^([^:]*):(\$2[aby]\$\d\d\$[./\w]{53})\s*$/.exec(line))
       .find((entry) => entry?.[1] === user)?.[2];
@@ -41,13 +39,6 @@ export function htpasswdCheck(path: string): PasswordCheck {
     const checked = alone(() => compare(password, hash ?? NOBODY)).finally(() => waiting--);
     return (await checked) && hash !== undefined;
   };
-}
-
-/** One name or comment in another encoding must not lock out the other users. */
-function readUsers(path: string): string {
-  const bytes = readConfiguredFile(path, MAX_FILE_BYTES);
-  const text = tryRead(() => decodeText(bytes));
-  return typeof text === 'string' ? text : bytes.toString('utf8');
 }
 
 function compare(password: string, hash: string): Promise<boolean> {

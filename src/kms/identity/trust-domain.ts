@@ -1,4 +1,3 @@
-import { createSecretKey } from 'node:crypto';
 import { perObject } from '../../lib/async/per-object.js';
 import { hkdfSha256 } from '../../lib/crypto/hkdf.js';
 import { TOKEN_KEY_PREFIX } from '../../lib/crypto/jwt-svid.js';
@@ -13,7 +12,7 @@ import type { RootEpoch } from '../keys/root-keys.js';
 import { createChallenge } from './challenge.js';
 
 /** Not the salt of applications' keys, so no application id can lead to these. */
-const SALT = createSecretKey(Buffer.from('dstack-identity-v1'));
+const SALT = Buffer.from('dstack-identity-v1');
 
 /** One root epoch's part of the trust domain (spec/identity.md section 1). */
 interface Authority {
@@ -138,7 +137,7 @@ export class TrustDomain {
 }
 
 export function deriveAuthority({ rootCaKey, k256 }: RootEpoch, trustDomain: string): Authority {
-  const derive = (label: string): Uint8Array => hkdfSha256(rootCaKey.scalar, [Buffer.from(label)], 32, SALT);
+  const derive = (label: string): Uint8Array => hkdfSha256(rootCaKey.scalar, [Buffer.from(label)], SALT);
   const ca = identityCa(new P256Key(derive('ca')), trustDomain);
   return {
     ca,

@@ -116,7 +116,7 @@ export class AppKeyDeriver {
               Buffer.concat([uint32(appEpoch), k256.publicKey]),
             ),
       environment: x25519Pair(dhSecret(rootCaKey.scalar, [appId, ENVIRONMENT, epoch])),
-      sealedEnvironment: x25519Pair(hkdfSha256(rootCaKey.scalar, [appId, epoch], 32, HKDF_SALT.sealedEnv)),
+      sealedEnvironment: x25519Pair(hkdfSha256(rootCaKey.scalar, [appId, epoch], HKDF_SALT.sealedEnv)),
     };
   }
 }

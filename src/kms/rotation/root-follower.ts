@@ -1,5 +1,6 @@
 // A `registry` is what the policy says of the roots: the current one, and the newest that it *registers*. The folder
 // `replaced/` keeps roots that this KMS has set aside, and `core.join` lists the replicas to fetch roots from.
+import { backoff } from '../../lib/async/backoff.js';
 import type { Keyring } from '../keys/keyring.js';
 import type { KmsConfig } from '../config/kms-config.js';
 import { messageChain } from '../../lib/errors/base.js';
@@ -13,7 +14,7 @@ import type { Problem, Readiness } from '../health/readiness.js';
 import type { Log } from '../../lib/log/log.js';
 import { gauge, type Metric } from '../../lib/metrics/metric.js';
 import { joinCredentials } from '../roots/join-credentials.js';
-import { backoff, type Timing } from '../../lib/async/timing.js';
+import type { Timing } from '../../lib/async/timing.js';
 
 /** Milliseconds between two rounds through `core.join`. */
 const FETCH_PAUSE = { first: 2_000, most: 30_000 };

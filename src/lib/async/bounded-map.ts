@@ -1,3 +1,6 @@
+// The main entry of the package is minified, which auditors could not read.
+import { LRUCache } from 'lru-cache/raw';
+
 export interface MapBounds {
   /** Entries kept. */
   readonly capacity: number;
@@ -10,14 +13,15 @@ export interface MapBounds {
  * only for values that can be made again, since any may be evicted at any time.
  */
 export class BoundedMap<V extends object> {
-  readonly #bounds: MapBounds;
-  /** Least recently used first. */
-  readonly #entries = new Map<string, V>();
-  /** Moving an entry makes the map allocate, which the last one can do without. */
-  #lastKey: string | null = null;
+  /** It stays private, because the SDK ships the declaration of this class without the library. */
+  readonly #entries: LRUCache<string, V>;
 
-  constructor(bounds: MapBounds) {
-    this.#bounds = bounds;
+  constructor({ capacity, maxKeyLength }: MapBounds) {
+    // The library refuses an entry above `maxSize`. Its option `max` would allocate the whole capacity at once.
+    this.#entries = new LRUCache({
+      maxSize: capacity,
+      sizeCalculation: (_value, key) => (key.length > maxKeyLength ? capacity + 1 : 1),
+    });
   }
 
   get size(): number {
@@ -25,22 +29,11 @@ export class BoundedMap<V extends object> {
   }
 
   get(key: string): V | undefined {
-    const value = this.#entries.get(key);
-    if (value === undefined || key === this.#lastKey) return value;
-    this.#lastKey = key;
-    this.#entries.delete(key);
-    this.#entries.set(key, value);
-    return value;
+    return this.#entries.get(key);
   }
 
   set(key: string, value: V): void {
-    if (key.length > this.#bounds.maxKeyLength) return;
-    this.#lastKey = key;
-    this.#entries.delete(key);
     this.#entries.set(key, value);
-    if (this.#entries.size <= this.#bounds.capacity) return;
-    const oldest = this.#entries.keys().next();
-    if (oldest.done !== true) this.#entries.delete(oldest.value);
   }
 
   delete(key: string): void {
@@ -53,7 +46,7 @@ export class BoundedMap<V extends object> {
 
   /** All entries, least recently used first. Does not affect eviction order. */
   entries(): readonly (readonly [key: string, value: V])[] {
-    return [...this.#entries];
+    return [...this.#entries].toReversed();
   }
 
   /** The value kept under `key`, or the one `create` gives. A throwing `create` leaves nothing behind. */

@@ -19,18 +19,18 @@ export function loadConfigFile(
   onConfigError: (error: string) => void = () => {},
   maxBytes = MAX_CONFIG_BYTES,
 ): unknown {
-  const bytes = readConfiguredFile(path, maxBytes);
+  const text = readConfiguredText(path, maxBytes);
   const report = (reason: string): void => onConfigError(`${path} ${reason}`);
   return readOrThrow(
-    () => (isToml(path, bytes) ? readToml(bytes, report) : readJson(bytes, reportRepeats(report))),
+    () => (isToml(path, text) ? readToml(text) : readJson(text, reportRepeats(report))),
     (reason) => new ConfigError('CONFIG_MALFORMED', `${path} ${reason}`),
   );
 }
 
 /** Where the name does not tell, the content does: no TOML file begins with a brace. */
-function isToml(path: string, bytes: Uint8Array): boolean {
+function isToml(path: string, text: string): boolean {
   if (/\.(toml|json)$/i.test(path)) return /\.toml$/i.test(path);
-  return !decodeText(bytes).trimStart().startsWith('{');
+  return !text.trimStart().startsWith('{');
 }
 
 /**

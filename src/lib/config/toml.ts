@@ -1,25 +1,12 @@
 import { parse, TomlError } from 'smol-toml';
-import { decodeText } from '../encoding/text.js';
-import { FormatError, tryRead } from '../errors/format-error.js';
+import { FormatError } from '../errors/format-error.js';
 
 const MAX_DEPTH = 128;
 /** The parser limits the depth of brackets only. Each dot of a key opens a table too. */
 const MAX_DOTS = 100_000;
 
-/**
- * @param onConfigError is told of bytes that are not UTF-8 in comments, where they change no setting
- * @throws FormatError with line, column and reason
- */
-export function readToml(bytes: Uint8Array, onConfigError: (reason: string) => void): unknown {
-  const text = tryRead(() => decodeText(bytes));
-  if (typeof text === 'string') return parseToml(text);
-  const lossy = tryRead(() => parseToml(new TextDecoder().decode(bytes)));
-  if (lossy instanceof FormatError || JSON.stringify(lossy).includes('\ufffd')) throw text;
-  onConfigError(text.message);
-  return lossy;
-}
-
-function parseToml(text: string): unknown {
+/** @throws FormatError with line, column and reason */
+export function readToml(text: string): unknown {
   if (text.split('.', MAX_DOTS + 2).length > MAX_DOTS + 1) throw new FormatError(`has more than ${MAX_DOTS} dots`);
   try {
     const value = parse(text, { maxDepth: MAX_DEPTH });
@@ -45,7 +32,6 @@ function reasonOf(error: TomlError, text: string): string {
   const line = text.split('\n', error.line).at(-1) ?? '';
   const name = /^\s*(\[[\w. -]{1,200}\]|[\w.-]{1,200}(?=\s*=\s*[^{\s]))/.exec(line)?.[1];
   if (reason.includes('redefine') && name !== undefined) return `${name} is there twice`;
-  if (/^[^#]*[\u2018-\u201f]/.test(line)) return `${reason}; replace typographic quotes by "`;
   if (/^[^#]*[\u00a0\p{Cf}]/u.test(line))
     return `${reason}; the line has a non-breaking space or another invisible character`;
   return /\r./.test(line) ? `${reason}; lines must end with LF or CRLF, not CR alone` : reason;

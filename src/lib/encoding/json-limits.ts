@@ -1,41 +1,32 @@
 import { FormatError } from '../errors/format-error.js';
+import { closingQuote } from './json-string.js';
 import { positionIn } from './text.js';
 
 /** As in serde_json, which upstream dstack reads the same files with. */
 const MAX_JSON_DEPTH = 128;
 /** Keys and values of a document. An item costs up to a hundred bytes of heap, for two or three of text. */
 const MAX_JSON_ITEMS = 1_000_000;
-/** Escapes of one string, or blanks in a row: jsonc-parser allocates for each until the token ends. */
-const MAX_TOKEN_PARTS = 1_000_000;
 
 /**
  * Refuses text that would take far more memory as a value, before a parser builds any of it. Does not check syntax.
+ * @returns the number of keys in the text, if it is valid JSON
  * @throws FormatError
  */
-export function checkJsonLimits(text: string): void {
-  let [depth, items, parts, inString] = [0, 0, 0, false];
+export function checkJsonLimits(text: string): number {
+  let [depth, items, keys] = [0, 0, 0];
   for (let at = 0; at < text.length; at++) {
     const char = text[at];
-    if (char === '"') {
-      inString = !inString;
-      parts = 0;
-    } else if (inString) {
-      if (char !== '\\') continue;
-      parts++;
-      at++;
-    } else if (char === ' ' || char === '\t') parts++;
-    else {
-      parts = 0;
-      if (char === '[' || char === '{') depth++;
-      if (char === ']' || char === '}') depth--;
-      if (char === '[' || char === '{' || char === ',' || char === ':') items++;
-    }
+    if (char === '"') at = closingQuote(text, at + 1);
+    if (at === -1) break;
+    if (char === '[' || char === '{') depth++;
+    if (char === ']' || char === '}') depth--;
+    if (char === '[' || char === '{' || char === ',' || char === ':') items++;
+    if (char === ':') keys++;
     if (depth > MAX_JSON_DEPTH)
       throw new FormatError(`is nested deeper than ${MAX_JSON_DEPTH} levels, ${positionIn(text, at)}`);
     if (items > MAX_JSON_ITEMS) throw new FormatError(`has more than ${MAX_JSON_ITEMS} keys and values`);
-    if (parts > MAX_TOKEN_PARTS)
-      throw new FormatError(`has more than ${MAX_TOKEN_PARTS} ${inString ? 'escapes in a string' : 'blanks in a row'}`);
   }
+  return keys;
 }
 
 /** Shorter text cannot take much memory, and key releases parse many such documents. */

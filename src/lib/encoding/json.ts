@@ -23,6 +23,8 @@ interface OpenObject {
 
 /** Beyond this a document is refused even if the caller handles duplicates. */
 const MAX_DUPLICATES = 1000;
+/** Escapes of one string, or blanks in a row: jsonc-parser allocates for each until the token ends. */
+const MAX_TOKEN_PARTS = 1_000_000;
 
 const REASONS: Readonly<Record<string, string>> = {
   InvalidSymbol: 'unexpected characters; keys and text need double quotes',
@@ -50,7 +52,27 @@ export function readJson(
   onDuplicate: (key: DuplicateKey) => void = refuseDuplicate,
 ): unknown {
   const text = typeof input === 'string' ? input : decodeText(input);
-  checkJsonLimits(text);
+  const keys = checkJsonLimits(text);
+  try {
+    const value: unknown = JSON.parse(text);
+    // A value with fewer keys than its text has lost a duplicate.
+    if (keysIn(value) === keys) return value;
+  } catch (error) {
+    if (!(error instanceof SyntaxError)) throw error;
+  }
+  reportMistakes(text, onDuplicate);
+  return JSON.parse(text);
+}
+
+function keysIn(value: unknown): number {
+  if (typeof value !== 'object' || value === null) return 0;
+  const members = Object.values(value);
+  return members.reduce<number>((sum, one) => sum + keysIn(one), Array.isArray(value) ? 0 : members.length);
+}
+
+/** `JSON.parse` names no duplicate, and its errors quote the text, which may hold a secret. */
+function reportMistakes(text: string, onDuplicate: (key: DuplicateKey) => void): void {
+  checkTokens(text);
   const openObjects: OpenObject[] = [];
   let duplicates = 0;
   visit(
@@ -83,8 +105,23 @@ export function readJson(
     },
     { disallowComments: true },
   );
-  // Unlike the library's own builder, this keeps `__proto__` an ordinary key.
-  return JSON.parse(text);
+}
+
+function checkTokens(text: string): void {
+  let [parts, inString] = [0, false];
+  for (let at = 0; at < text.length; at++) {
+    const char = text[at];
+    if (char === '"') [parts, inString] = [0, !inString];
+    else if (!inString) parts = char === ' ' || char === '\t' ? parts + 1 : 0;
+    else if (char === '\\') {
+      parts++;
+      at++;
+    }
+    if (parts > MAX_TOKEN_PARTS)
+      throw new FormatError(
+        `is malformed or has a duplicate key, which cannot be located among more than ${MAX_TOKEN_PARTS} ${inString ? 'escapes in a string' : 'blanks in a row'}`,
+      );
+  }
 }
 
 /** For `readJson`: refuses a key with two values, and only reports one that is repeated with the same value. */
@@ -111,11 +148,9 @@ function explain(text: string, offset: number, code: string): readonly [offset: 
   const [before, found] = [text.slice(0, offset).trimEnd(), text.charAt(offset)];
   if (found === '') return [offset, before === '' ? 'it is empty' : 'it ends before its closing bracket'];
   if (/[\]}]/.test(found) && before.endsWith(',')) return [before.length - 1, 'trailing comma'];
-  if (found === '\ufeff') return [offset, 'byte order mark'];
   if (text.startsWith('<<<<<<<', offset)) return [offset, 'the marker of a merge conflict'];
   if (found === '<' && before === '') return [offset, 'it is a web page or XML'];
   if (found === '#') return [offset, 'JSON has no comments'];
-  if (/[\u2018-\u201f]/.test(found)) return [offset, 'typographic quotes; use "'];
   if (/[\p{Z}\p{Cf}]/u.test(found)) return [offset, 'a non-breaking space or another invisible character'];
   return [offset, REASONS[code] ?? 'unexpected text'];
 }

@@ -1,4 +1,5 @@
 import { FormatError, tryRead } from '../errors/format-error.js';
+import { latin1 } from './bytes.js';
 import { decodeText } from './text.js';
 
 /** Input that may be an HTTP response as `curl -i` saves it, or only its body. */
@@ -16,16 +17,14 @@ const MAX_HEAD_BYTES = 256 * 1024;
 const OPEN_BRACE = 0x7b;
 const STATUS_LINE = /^\s*HTTP\/\d(?:\.\d)? (\d{3})\b/;
 
-/** Removes what saving added: byte order mark, UTF-16, white space, and the heads of proxies, redirects and the server. */
+/** Removes what saving added: a byte order mark, white space, and the heads of proxies, redirects and the server. */
 export function unwrapResponse(input: Uint8Array): SavedResponse {
   // One character for each byte, since the body may be binary.
-  const raw = headsOf(
-    input[0] === OPEN_BRACE ? '' : new TextDecoder('latin1').decode(input.subarray(0, MAX_HEAD_BYTES)),
-  );
+  const raw = headsOf(input[0] === OPEN_BRACE ? '' : latin1(input.subarray(0, MAX_HEAD_BYTES)));
   const body = input.subarray(raw.length);
   const text = tryRead(() => decodeText(body));
   if (text instanceof FormatError) return { status: raw.status, body, text };
-  // PowerShell encodes the heads together with the body.
+  // Heads that follow a byte order mark show only in the text.
   const decoded = headsOf(text.slice(0, MAX_HEAD_BYTES));
   const rest = text.slice(decoded.length);
   return {

@@ -1,7 +1,7 @@
 import { TAG } from '../encoding/der.js';
 import { decodePem, PemError } from '../encoding/pem.js';
 import { decodeText } from '../encoding/text.js';
-import { FormatError, tryRead } from '../errors/format-error.js';
+import { readOrThrow } from '../errors/format-error.js';
 import { unlessRefused, VerificationError } from '../errors/verification-error.js';
 import { type Certificate, parseCertificate } from './certificate.js';
 import { parseCrl, type RevocationList } from './crl.js';
@@ -24,8 +24,10 @@ export function readCertificateFile(file: Uint8Array): CertificateFile {
   if (file.length > MAX_BYTES) throw malformed(`it has more than ${MAX_BYTES} bytes`);
   // A length of the long form follows the tag, which no UTF-8 text has after "0".
   if (file[0] === TAG.sequence && (file[1] ?? 0) > 0x80) return readDerFile(file);
-  const decoded = tryRead(() => decodeText(file));
-  const text = decoded instanceof FormatError ? Buffer.from(file).toString('latin1') : decoded;
+  const text = readOrThrow(
+    () => decodeText(file),
+    (reason) => malformed(`it is no DER, and ${reason}`),
+  );
   const blocks = [...text.matchAll(BLOCK)];
   if (blocks.length !== text.split('-----BEGIN').length - 1)
     throw malformed('a PEM block is cut short or of another kind');

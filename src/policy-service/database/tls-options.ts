@@ -3,10 +3,10 @@ import { existsSync } from 'node:fs';
 import { homedir } from 'node:os';
 import { join } from 'node:path';
 import type { ConnectionOptions } from 'node:tls';
+import { readConfiguredText } from '../../lib/config/load-file.js';
 import { messageChain } from '../../lib/errors/base.js';
 import { CommandError } from '../../lib/errors/command-error.js';
 import { readPath } from '../../lib/files/path.js';
-import { readWholeFileSync } from '../../lib/files/read-file.js';
 import type { DatabaseAddress } from './database-url.js';
 
 const MAX_PEM_BYTES = 1024 * 1024;
@@ -20,9 +20,9 @@ export function tlsOptions({ files }: DatabaseAddress): ConnectionOptions {
     const fallback = join(homedir(), '.postgresql', usual);
     return files[name] ?? (process.env[`PG${name.toUpperCase()}`] || (existsSync(fallback) ? fallback : undefined));
   };
-  const read = (path: string): Buffer => {
+  const read = (path: string): string => {
     try {
-      return readWholeFileSync(readPath(path), MAX_PEM_BYTES);
+      return readConfiguredText(readPath(path), MAX_PEM_BYTES);
     } catch (error) {
       throw new CommandError('USAGE', `a file for the policy database cannot be used: ${messageChain(error)}`);
     }

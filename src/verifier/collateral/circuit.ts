@@ -1,5 +1,6 @@
 import { NoResponse } from '../../http/client/failures.js';
-import { backoff, type BackoffRange, type Timing } from '../../lib/async/timing.js';
+import { backoff, type BackoffRange } from '../../lib/async/backoff.js';
+import type { Timing } from '../../lib/async/timing.js';
 
 /** Consecutive calls without a response after which an address is no longer called. */
 const FAILURES = 2;

@@ -6,13 +6,13 @@ import {
   type QuoteCollateral,
 } from '../../attestation/collateral.js';
 import { type AcceptedCollateral, isOlder } from '../../attestation/dcap/accept-collateral.js';
+import { backoff, type BackoffRange } from '../../lib/async/backoff.js';
 import { type Renewable, RenewingCache } from '../../lib/async/renewing-cache.js';
 import { CollateralError } from '../../lib/errors/collateral-error.js';
 import { type CollateralSource, refusedIn } from './collateral-source.js';
 import { type Merging, withNewerParts, withoutOlderParts } from './newest-parts.js';
 import { StoredCollateral, type StoredCollateralOptions } from './stored-collateral.js';
 import type { StoredRevocations } from './stored-revocations.js';
-import { backoff, type BackoffRange } from '../../lib/async/timing.js';
 
 /** Kinds of platform kept. Anybody who has a genuine quote can add one. */
 const KEPT = { capacity: 64, maxKeyLength: 64 };

@@ -5,8 +5,9 @@ import { Circuit } from './circuit.js';
 import type { AcceptCollateral, CollateralSource } from './collateral-source.js';
 import { HttpClient } from '../../http/client/client.js';
 import { NoResponse, UnwantedStatus } from '../../http/client/failures.js';
+import { backoff, type BackoffRange } from '../../lib/async/backoff.js';
 import { askPccs } from './pccs-endpoint.js';
-import { backoff, type BackoffRange, SYSTEM_TIMING, type Timing } from '../../lib/async/timing.js';
+import { SYSTEM_TIMING, type Timing } from '../../lib/async/timing.js';
 
 const DEFAULT_REQUEST_MS = 10_000;
 /** Times every address is tried for one call. */

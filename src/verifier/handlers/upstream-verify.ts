@@ -1,6 +1,5 @@
 // `POST /verify` of upstream's `dstack-verifier`: its request, its statuses and its fields.
 import { voucherOf } from '../../attestation/verdict/image-basis.js';
-import { readAnswerJson } from '../../attestation/forms/answer-json.js';
 import { bytesOfText } from '../../attestation/forms/byte-text.js';
 import { looksLikeAttestation } from '../../attestation/wire/decode.js';
 import { decodeHex } from '../../http/prpc/hex.js';
@@ -42,7 +41,7 @@ export async function upstreamVerify(
   const text = jsonText(body);
   jsonFields(text);
   try {
-    const judged = await upstreamVerdict(sender, evidenceIn(readAnswerJson(text)), judge);
+    const judged = await upstreamVerdict(sender, evidenceIn(readJson(text)), judge);
     verdicts.count({ ...judged.evidence, refusal: judged.refusal }, sender);
     return { status: 200, json: responseOf(judged) };
   } catch (error) {

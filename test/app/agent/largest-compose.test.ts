@@ -38,7 +38,6 @@ it.each(['python/dstack/_connection.py', 'rust/src/connection.rs', 'typescript/s
 
 it.each([
   ['evidence', `{"quote":"${'00'.repeat(5 * MIB)}"}`, 'quote of the answer is longer than'],
-  ['other JSON', `{"a":[${`"${'a'.repeat(1000)}",`.repeat(9000)}0]}`, 'beside its compose file'],
   ['text', 'a'.repeat(9 * MIB), 'is no JSON answer'],
   ['a wrong escape', `{"a":"${'a'.repeat(2 * MIB)}\\x"}`, 'invalid escape'],
   ['a repeated key', `{"a":"${'a'.repeat(2 * MIB)}","a":1}`, 'duplicate key'],

@@ -57,7 +57,7 @@ describe('audit verify', () => {
     ['no signature', 1, /no record is signed/, textOf(rehashed(withoutSignatures))],
     ['too many unsigned records', 1, /no signature among records 10 to 2010/, many],
     ['CRLF', 1, /line ends were changed/, text.replaceAll('\n', '\r\n')],
-    ['a byte order mark', 1, /byte order mark/, `\ufeff${text}`],
+    ['a byte order mark', 1, /its beginning was changed/, `\ufeff${text}`],
     ['deep nesting', 1, /what follows record 9/, `${text}{"n":10,"a":${'['.repeat(8e6)}\n`],
   ])('%s: exit %i, %s', async (_, status, says, content) => {
     expect(await verify(logWith(content))).toEqual([status, expect.stringMatching(says)]);
@@ -97,10 +97,10 @@ describe('audit verify', () => {
     ]);
   });
 
-  it('says how far a checkpoint reaches, reads it as PowerShell saves it, and verifies its signature', async () => {
+  it('says how far a checkpoint reaches, reads it as a saved response, and verifies its signature', async () => {
     const { checkpoint } = JSON.parse(lines[2] ?? '') as { checkpoint: object };
     const file = join(newDirectory(onTestFinished), 'meta.json');
-    writeFileSync(file, `\ufeffHTTP/1.1 200 OK\r\n\r\n${JSON.stringify({ audit_checkpoint: checkpoint })}`, 'utf16le');
+    writeFileSync(file, `\ufeffHTTP/1.1 200 OK\r\n\r\n${JSON.stringify({ audit_checkpoint: checkpoint })}`);
     expect(await verify(clean, file)).toEqual([
       0,
       expect.stringMatching(/confirms it up to record 2, .*may be missing/),

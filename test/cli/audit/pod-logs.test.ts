@@ -52,10 +52,16 @@ it.each<[string, Parameters<typeof fileOf>[0]]>([
     'Docker files',
     lines.flatMap((line) => [line.slice(0, 99), `${line.slice(99)}\n`].map((log) => JSON.stringify({ log }))),
   ],
-  ['PowerShell', Buffer.from(`\ufeff${lines.join('\r\n')}`, 'utf16le')],
+  ['a byte order mark and CRLF', `\ufeff${lines.join('\r\n')}`],
   ['overlapping dumps', [...lines.slice(0, 6), ...lines]],
 ])('verifies %s', async (_, content) => {
   expect(await verify(content)).toMatch(/^0 The log is whole up to record 8,.*kms-0\[1\]/s);
+});
+
+it('asks for UTF-8', async () => {
+  expect(await verify(Buffer.from(`\ufeff${lines.join('\r\n')}`, 'utf16le'))).toMatch(
+    /^2 .*pod\.log .*save it as UTF-8/,
+  );
 });
 
 it('separates pods, restarts, and two logs of one process', async () => {

@@ -31,7 +31,7 @@ describe('config check', () => {
   it.each<[ServiceName, string, string | RegExp]>([
     ['kms', '[core]\n[core]', 'line 2, column 2: [core] is there twice'],
     ['kms', '[core]\rpersist = true', 'not CR alone'],
-    ['kms', 'core.site_name = “a”', 'typographic quotes'],
+    ['kms', 'core.site_name = “a”', 'is not valid TOML, line 1'],
     ['kms', '[core.auth_api]\ncore.persist = true', 'belongs to the last [table]'],
     ['kms', 'rpc.address = "127.0.0.1:8000"', 'the port belongs in rpc.port'],
     ['kms', 'listeners.guest.address = "a:1"', 'the port belongs in listeners.guest.port'],
@@ -55,24 +55,18 @@ describe('config check', () => {
   );
 
   it('reads text as Windows saves it, and refuses what it would garble', async () => {
-    expect(await check('kms', file('KMS.TOML', Buffer.from(`\ufeff${REQUIRED.join('\r\n')}\r\n`, 'utf16le')))).toMatch(
-      /^OK/,
-    );
-    expect(() => loadConfigFile(file('a.toml', Buffer.from('\na = "ü"', 'latin1')))).toThrow('not UTF-8, line 2');
+    expect(await check('kms', file('KMS.TOML', Buffer.from(`\ufeff${REQUIRED.join('\r\n')}\r\n`)))).toMatch(/^OK/);
+    expect(() => loadConfigFile(file('a.toml', Buffer.from('# ü', 'latin1')))).toThrow('a.toml is not UTF-8');
     expect(() => loadConfigFile(file('a.json', '{"a":1,"a":2}'))).toThrow('a is there twice');
   });
 
-  it.each([
-    ['a.toml', completed('# Zürich\nrpc.port = 1'), 'not UTF-8, line 1'],
-    [
+  it('fails for a repeated setting, which the service still reads', async () => {
+    const path = file(
       'a.json',
       '{"rpc":{"port":1 , "port":1},"core":{"handover":"off","auth_api":{"file":{"path":"p"}}}}',
-      'rpc.port is there twice',
-    ],
-  ])('fails for a harmless mistake in %s, which the service still reads', async (name, text, mistake) => {
-    const path = file(name, Buffer.from(text, 'latin1'));
+    );
     expect(loadConfigFile(path)).toMatchObject({ rpc: { port: 1 } });
-    expect(await check('kms', path)).toContain(mistake);
+    expect(await check('kms', path)).toContain('rpc.port is there twice');
   });
 });
 

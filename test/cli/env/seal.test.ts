@@ -1,3 +1,4 @@
+import { readFileSync, writeFileSync } from 'node:fs';
 import { expect, it } from 'vitest';
 import { developmentShell } from '../../support/cli/development-shell.js';
 import { keptFileWarnings } from '../../../src/cli/env/kept-files.js';
@@ -92,6 +93,18 @@ it.each([
       ]),
     ),
   ]).toHaveLength(count);
+});
+
+it.each(['utf8', 'latin1', 'utf16le'] as const)('does not write over a file of secrets in %s', async (encoding) => {
+  const p = await project({ 'compose.yaml': COMPOSE, '.env': 'A=1' });
+  await p.init({ osImage, rootCa: newRoot() });
+  const secrets = Buffer.from(`# ${'Zürich '.repeat(10)}\nPASSWORD=hunter2\n`, encoding);
+  writeFileSync(p.at('other.env'), secrets);
+  const options = { compose: p.at('app-compose.json'), legacy: false, output: p.at('other.env') };
+  await expect(sealFile(p.at('.env'), options, io())).rejects.toEqual(
+    refusedWith('REFUSED', 'is no sealed environment'),
+  );
+  expect(readFileSync(p.at('other.env'))).toEqual(secrets);
 });
 
 it.each<[string, { members?: object; env?: string; output?: string }]>([

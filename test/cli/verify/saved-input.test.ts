@@ -89,7 +89,6 @@ describe('the answer of an application', () => {
 
   it.each<[string, (text: string) => unknown]>([
     ['a byte order mark', (text) => `\ufeff${text}`],
-    ['UTF-16', utf16],
     ['white space', (text) => `\r\n ${text}\r\n`],
   ])('keeps its GPUs, and collateral is read, with %s', async (_, saved) => {
     const answer = await answerWithGpus(machine, gpus, { record });
@@ -118,6 +117,8 @@ it.each<[string, unknown]>([
   [String.raw`jq '."a\u0027\u003b"'`, { "a';": ANSWER }],
   ['web page (HTML) with the title "502"', '<!DOCTYPE html><title>502</title>'],
   ['its JSON begins in line 2', '// saved today\n{"quote":"04"}'],
+  ['save it as UTF-8', utf16(JSON.stringify(ANSWER))],
+  ['evidence: no evidence to read: there is nothing in it', ''],
   ['status 503: busy', 'HTTP/1.1 503 No\r\n\r\nbusy'],
   ['odd number of digits', hex(quote).slice(0, 403)],
   ['odd number of digits', { quote: hex(quote).slice(0, 401) }],
@@ -151,7 +152,7 @@ it('a quote of a future version is named as such', async () => {
 it.each<[string, unknown]>([
   ['would match without the final newline.', `${COMPOSE}\r\n`],
   ['would match without the final newline and without the byte order mark.', `\ufeff${COMPOSE}\n`],
-  ['would match saved as UTF-8', utf16(COMPOSE)],
+  ['The compose file is not UTF-8 text: save it as UTF-8.', utf16(COMPOSE)],
   ['would match as JSON on one line.', JSON.stringify(JSON.parse(COMPOSE), null, 2)],
   ['This is no app-compose.json', 'services:\n  web:\n'],
   ['line 1, column', '{"name":"inference",}'],

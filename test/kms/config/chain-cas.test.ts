@@ -29,9 +29,7 @@ describe('the setting', () => {
   it('may be pasted into an entry with indentation and Windows line ends, and needs no API key', () => {
     const pasted = `${X1}\n# The spare\n${X2}\n`.replaceAll('\n', '\r\n    ');
     const toml = `rpc_urls = [\r\n  { url = "https://a.example", ca = """\r\n    ${pasted}""" },\r\n  "https://b.example",\r\n]`;
-    const config = chainOf(
-      chainTable.parse({ ...CONTRACT, ...(readToml(Buffer.from(toml), () => undefined) as object) }),
-    );
+    const config = chainOf(chainTable.parse({ ...CONTRACT, ...(readToml(toml) as object) }));
     const pems = [X1, X2].map((root) => certificatePem(new X509Certificate(root).raw));
     expect([config.providerCas, config.providerKeys]).toEqual([new Map([['https://a.example', pems]]), new Map()]);
   });

@@ -27,8 +27,10 @@ describe('BoundedMap', () => {
     map.set('c', { key: 'c' });
     expect(map.get('b')).toBeUndefined();
     map.set('a', { key: 'again' });
-    expect(map.get('a')).toEqual({ key: 'again' });
-    expect(map.size).toBe(2);
+    expect(map.entries()).toEqual([
+      ['c', { key: 'c' }],
+      ['a', { key: 'again' }],
+    ]);
   });
 
   it('does not keep what stands under a key that is too long', () => {

@@ -48,7 +48,6 @@ describe('loadConfigFile', () => {
   it.each([
     ['has more than 100000 dots', `${'a.'.repeat(100_001)}a = 1`],
     ['is nested deeper than 128 levels', `${'a.'.repeat(128)}a = 1`],
-    ['replace typographic quotes', 'a = “b”'],
     ['a non-breaking space', 'a\u00a0= 1'],
   ])('refuses TOML with "%s"', (text, content) => {
     expect(() => loadConfigFile(file('refused.toml', content))).toThrow(refusedWith('CONFIG_MALFORMED', text));

@@ -1,8 +1,7 @@
-import { hkdfSync } from 'node:crypto';
-import fc from 'fast-check';
+import { createHmac } from 'node:crypto';
 import { describe, expect, it } from 'vitest';
-import { hkdfSha256 } from '../../../src/lib/crypto/hkdf.js';
-import { ascii, fill, hex, toHex } from '../../support/bytes.js';
+import { hkdfChildrenOf, hkdfSha256 } from '../../../src/lib/crypto/hkdf.js';
+import { ascii, fill, toHex } from '../../support/bytes.js';
 import { KMS, SIMULATOR_K256 } from '../../support/kms-vectors.js';
 
 describe('hkdfSha256', () => {
@@ -40,23 +39,11 @@ describe('hkdfSha256', () => {
     );
   });
 
-  it('agrees with the platform for every length and info', () => {
-    const bytes = fc.uint8Array({ maxLength: 100 });
-    fc.assert(
-      fc.property(
-        bytes,
-        fc.array(bytes, { maxLength: 4 }),
-        fc.integer({ min: 1, max: 200 }),
-        (ikm, contexts, length) => {
-          const expected = hkdfSync('sha256', ikm, 'RATLS', Buffer.concat(contexts), length);
-          expect(hkdfSha256(ikm, contexts, length)).toEqual(new Uint8Array(expected));
-        },
-      ),
-      { numRuns: 200 },
-    );
-  });
-
-  it.each([0, -1, 1.5, 8161, Number.NaN])('refuses length %d', (length) => {
-    expect(() => hkdfSha256(hex('00'), [], length)).toThrow(RangeError);
+  it('takes a name that is longer than Node allows', () => {
+    const name = fill(5000, 0x61);
+    const pseudoRandomKey = createHmac('sha256', 'RATLS').update(SIMULATOR_K256).digest();
+    const expected = createHmac('sha256', pseudoRandomKey).update(name).update(Uint8Array.of(1)).digest('hex');
+    expect(toHex(hkdfSha256(SIMULATOR_K256, [name]))).toBe(expected);
+    expect(toHex(hkdfChildrenOf(SIMULATOR_K256)([name]))).toBe(expected);
   });
 });

@@ -9,7 +9,6 @@ const USUAL =
 it.each([
   ['LF', Buffer.from(USUAL)],
   ['BOM and CRLF', Buffer.from(`\ufeff${USUAL.replaceAll('\n', '\r\n')}`)],
-  ['UTF-16', Buffer.from(`\ufeff${USUAL}`, 'utf16le')],
 ])("agrees with Node's parser: %s", (_name, file) => {
   expect(Object.fromEntries(parseDotenv(file))).toEqual({ ...parseEnv(USUAL) });
 });

@@ -6,31 +6,36 @@ import { hex, readHex } from '../../../src/lib/encoding/hex.js';
 import { readHost } from '../../../src/lib/encoding/host.js';
 import { type DuplicateKey, readJson } from '../../../src/lib/encoding/json.js';
 import { unwrapResponse } from '../../../src/lib/encoding/saved-response.js';
-import { decodeText } from '../../../src/lib/encoding/text.js';
+import { decodeExactText, decodeText } from '../../../src/lib/encoding/text.js';
 import { readTime } from '../../../src/lib/encoding/time.js';
 import { FormatError, tryRead } from '../../../src/lib/errors/format-error.js';
 import { readPath } from '../../../src/lib/files/path.js';
 import { JsonFields } from '../../../src/lib/encoding/json-fields.js';
 
 const utf16 = (text: string): Buffer => Buffer.from(`\ufeff${text}`, 'utf16le');
-const savedForms = (text: string): Buffer[] => [
-  Buffer.from(text),
-  Buffer.from(`\ufeff${text}`),
-  utf16(text),
-  utf16(text).swap16(),
-];
+const savedForms = (text: string): Buffer[] => [Buffer.from(text), Buffer.from(`\ufeff${text}`)];
 
 describe('text', () => {
-  it('is decoded by its byte order mark', () => {
+  it('is the same with and without a byte order mark', () => {
     for (const bytes of savedForms('Zürich 🔑\r\n')) expect(decodeText(bytes)).toBe('Zürich 🔑\r\n');
   });
 
   it.each([
-    ['not UTF-8, line 2, column 2', Buffer.from('a\nZürich', 'latin1')],
+    ['Latin-1', Buffer.from('a\nZürich', 'latin1')],
+    ['UTF-16', utf16('{}')],
+    ['UTF-16 in big-endian order', utf16('{}').swap16()],
     ['UTF-16 without a byte order mark', Buffer.from('{}', 'utf16le')],
-    ['not UTF-16LE', utf16('{}').subarray(0, 5)],
     ['UTF-32', Buffer.from('fffe00007b000000', 'hex')],
-  ])('is refused as %s', (reason, bytes) => expect(() => decodeText(bytes)).toThrow(reason));
+    ['half a character', Buffer.from('ü').subarray(0, 1)],
+  ])('is refused in %s, which leaves nothing behind for the next file', (_name, bytes) => {
+    expect(() => decodeText(bytes)).toThrow('is not UTF-8 text: save it as UTF-8');
+    expect(decodeText(Buffer.from('\ufeffü'))).toBe('ü');
+  });
+
+  it('has no byte order mark where its bytes are hashed', () => {
+    expect(decodeExactText(Buffer.from('ü\r\n'))).toBe('ü\r\n');
+    expect(() => decodeExactText(Buffer.from('\ufeffü'))).toThrow('begins with a byte order mark');
+  });
 
   it('is unwrapped from every HTTP head, and a binary body stays exact', () => {
     const heads = 'HTTP/1.1 200 Connection established\r\n\r\nHTTP/2 404 \na: b\n\n';
@@ -46,17 +51,31 @@ describe('JSON', () => {
   it.each([
     ['line 2, column 6: trailing comma', '{\n"a":1,\n}'],
     ['line 1, column 14: a.0.b is there twice', '{"a":[{"b":1,"\\u0062":2}]}'],
-    ['typographic quotes', '{“a”:1}'],
+    ['keys and text need double quotes', '{“a”:1}'],
     ['no comments', '{} // a'],
-    ['byte order mark', '\ufeff{}'],
+    ['invisible character', '\ufeff{}'],
     ['it is empty', ' '],
     ['ends before', '{"a":1'],
     ['a web page or XML', '<html>'],
-    ['escapes in a string', `"${'\\n'.repeat(1e6 + 1)}"`],
-    ['blanks in a row', `[${' '.repeat(1e6 + 1)}]`],
+    ['escapes in a string', `"${'\\n'.repeat(1e6 + 1)}`],
+    ['blanks in a row', `[${' '.repeat(1e6 + 1)}`],
     ['deeper than 128', '['.repeat(129)],
     ['keys and values', `[${'0,'.repeat(1e6)}0]`],
   ])('is refused with "%s"', (reason, text) => expect(() => readJson(text)).toThrow(reason));
+
+  it.each([
+    '{"a":1,"a":1}',
+    '[{"a":{"b":":","b":"\\":"}}]',
+    '{"a":{"b":1},"a":{"b":1,"c":2}}',
+    '{"a":[1],"a":[1]}',
+    '{"a\\\\":1,"a\\\\":2}',
+    '{"__proto__":1,"__proto__":2}',
+  ])('has a duplicate key in %s', (text) => expect(() => readJson(text)).toThrow('duplicate key'));
+
+  it('may have any number of escapes in a string, if it has no mistake', () => {
+    const value = { a: [{ 'b:': '":\n'.repeat(1e6) }, null] };
+    expect(readJson(JSON.stringify(value))).toEqual(value);
+  });
 
   it('has only texts in a list of texts', () => {
     const fields = JsonFields.parse('{"names":["a",1]}', 'answer', null, (detail) => new FormatError(detail));

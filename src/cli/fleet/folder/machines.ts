@@ -5,6 +5,7 @@ import { dirname, join } from 'node:path';
 import { z } from 'zod';
 import { loadConfigFile, parseConfig } from '../../../lib/config/load-file.js';
 import { hexText } from '../../../lib/config/values.js';
+import { decodeExactText } from '../../../lib/encoding/text.js';
 import { DstackError, messageChain } from '../../../lib/errors/base.js';
 import { CommandError } from '../../../lib/errors/command-error.js';
 import { DurableFiles } from '../../../lib/files/durable-files.js';
@@ -152,7 +153,7 @@ function asUsageError(error: unknown, subject: string): unknown {
 
 export const recordFile = ({ folder }: Pick<Machine, 'folder'>): string => join(folder, RECORD);
 export const vmFile = ({ folder }: Pick<Machine, 'folder'>): string => join(folder, 'vm.json');
-export const readAppComposeOf = ({ folder }: Machine): string => readKept(join(folder, APP_COMPOSE));
+export const readAppComposeOf = ({ folder }: Machine): string => readKept(join(folder, APP_COMPOSE), decodeExactText);
 
 /** The text of a machine's vm.json; "" if it has none. */
 export const readVm = (machine: Machine): string => (existsSync(vmFile(machine)) ? readKept(vmFile(machine)) : '');

@@ -6,6 +6,7 @@ import { messageChain } from '../../../lib/errors/base.js';
 import { CommandError } from '../../../lib/errors/command-error.js';
 import { readPath } from '../../../lib/files/path.js';
 import type { ServerAuthority } from '../../../http/client/unpooled.js';
+import { decodeText } from '../../../lib/encoding/text.js';
 import { parseCertificate } from '../../../lib/x509/certificate.js';
 import { readSpecialUsage, SPECIAL_USAGE } from '../../../lib/x509/dstack-extensions.js';
 import { certificatePem } from '../../../lib/x509/pem.js';
@@ -70,7 +71,7 @@ function checkUnderGivenCa(
 
 function readCa(file: string): string {
   try {
-    const pem = readFileSync(readPath(file), 'utf8');
+    const pem = decodeText(readFileSync(readPath(file)));
     // TLS passes over a file without certificates in silence.
     void new X509Certificate(pem);
     return pem;

@@ -165,5 +165,5 @@ function explained(text: string, offset: number, message: string): string {
   const lines = `${before.join('\n')}${after.join('\n')}`.replaceAll(/#.*/g, '');
   if (/[\u00a0\u2000-\u200a\u202f\u3000\p{Cf}]/u.test(lines))
     return `${reason}; this line or one next to it has a non-breaking space or another invisible character`;
-  return /[\u2018-\u201f]/.test(lines) ? `${reason}; replace typographic quotes by "` : reason;
+  return reason;
 }

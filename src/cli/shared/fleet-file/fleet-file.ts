@@ -4,10 +4,9 @@ import { kmsConfigErrors } from '../../../app/config-errors.js';
 import { type KmsConfig, parseKmsConfig } from '../../../kms/config/kms-config.js';
 import { isDatabaseUrl } from '../../../policy-service/database/database-url.js';
 import { DEVELOPMENT_ROOT_FILES } from '../../../lib/config/development-root-files.js';
-import { parseConfig, readConfiguredFile } from '../../../lib/config/load-file.js';
+import { parseConfig, readConfiguredText } from '../../../lib/config/load-file.js';
 import { isTable, mergeDocuments, valueAt } from '../../../lib/config/merge.js';
 import { readToml } from '../../../lib/config/toml.js';
-import { decodeText } from '../../../lib/encoding/text.js';
 import { messageChain } from '../../../lib/errors/base.js';
 import { CommandError } from '../../../lib/errors/command-error.js';
 import { ConfigError } from '../../../lib/errors/config-error.js';
@@ -74,7 +73,7 @@ export function readFleetFile(givenPath: string): FleetFile {
   const { document: stored, text } = readDocument(givenPath);
   const source = { path: givenPath, text };
   const migration = migrate(text, stored);
-  const document = migration === null ? stored : withLf(readToml(Buffer.from(migration.text), () => undefined));
+  const document = migration === null ? stored : withLf(readToml(migration.text));
 
   const raw = parseTable(source, '', () => parseConfig(fleetSchema, document, ''));
   refuseFaults(source, [...forbiddenSettings(raw.settings)]);
@@ -168,10 +167,8 @@ export const hasDatabase = ({ policyFiles }: Pick<FleetFile, 'policyFiles'>): bo
 /** Parses a TOML file, with LF in every multi-line value. It returns the text too, in which an error's line number is looked up later. */
 function readDocument(path: string): { readonly document: unknown; readonly text: string } {
   try {
-    const bytes = readConfiguredFile(path, MAX_FLEET_FILE_BYTES);
-    const document = withLf(readNamed(path, () => readToml(bytes, () => undefined)));
-    const text = tryRead(() => decodeText(bytes));
-    return { document, text: typeof text === 'string' ? text : bytes.toString() };
+    const text = readConfiguredText(path, MAX_FLEET_FILE_BYTES);
+    return { document: withLf(readNamed(path, () => readToml(text))), text };
   } catch (error) {
     throw error instanceof ConfigError ? new CommandError('USAGE', messageChain(error)) : error;
   }

@@ -1,7 +1,7 @@
 // The key `policy` of fleet.toml, which `dstack policy` reads too.
 import { z } from 'zod';
 import { isDatabaseUrl, readDatabaseUrl, resolveDatabaseUrl } from '../../../policy-service/database/database-url.js';
-import { parseConfig, readConfiguredFile } from '../../../lib/config/load-file.js';
+import { parseConfig, readConfiguredText } from '../../../lib/config/load-file.js';
 import { readToml } from '../../../lib/config/toml.js';
 import { textValue } from '../../../lib/config/values.js';
 import { messageChain } from '../../../lib/errors/base.js';
@@ -47,7 +47,7 @@ export function policyOptions({ policyFiles }: { readonly policyFiles: readonly 
  */
 export function readPolicyPlaces(path: string): string[] {
   try {
-    const document = readNamed(path, () => readToml(readConfiguredFile(path, MAX_FLEET_FILE_BYTES), () => undefined));
+    const document = readNamed(path, () => readToml(readConfiguredText(path, MAX_FLEET_FILE_BYTES)));
     const { policy } = parseConfig(z.object({ policy: policyPlaces }), document, path);
     return resolvePolicies(locateFleetFile(path).directory, policy);
   } catch (error) {

@@ -4,6 +4,7 @@ import { mkdir } from 'node:fs/promises';
 import { dirname } from 'node:path';
 import type { z } from 'zod';
 import { readJson } from '../../../lib/encoding/json.js';
+import { decodeText } from '../../../lib/encoding/text.js';
 import { CommandError } from '../../../lib/errors/command-error.js';
 import { DurableFiles } from '../../../lib/files/durable-files.js';
 import { readWholeFileSync } from '../../../lib/files/read-file.js';
@@ -23,8 +24,8 @@ export function keepJson(path: string, fields: object): Promise<void> {
 }
 
 /** Reads a text file of bounded size. An error names the file. */
-export function readKept(path: string): string {
-  return readNamed(path, () => Buffer.from(readWholeFileSync(path, MAX_FILE_BYTES)).toString());
+export function readKept(path: string, decode = decodeText): string {
+  return readNamed(path, () => decode(readWholeFileSync(path, MAX_FILE_BYTES)));
 }
 
 /** Reads a file that `keepJson` has written. Returns null if it does not exist. @throws CommandError USAGE */

@@ -33,7 +33,7 @@ export function readAppCompose(path: string): AppCompose {
       'USAGE',
       `${resolve(path)} does not exist: \`dstack init\` makes ${APP_COMPOSE} beside your Compose file`,
     );
-  return parseAppCompose(readWholeFileSync(path, MAX_COMPOSE_BYTES));
+  return parseAppCompose(readWholeFileSync(path, MAX_COMPOSE_BYTES), undefined, path);
 }
 
 /** The `salt` of an `app-compose.json` whose id `--new-id` has chosen. */

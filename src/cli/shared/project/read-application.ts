@@ -12,7 +12,7 @@ import { readSettings } from './settings.js';
  */
 export function readComposeFile(file: string, pinFor: (compose: ComposeSource) => string): AppCompose {
   const bytes = readWholeFileSync(file, MAX_COMPOSE_BYTES);
-  if (file.endsWith('.json')) return parseAppCompose(bytes);
+  if (file.endsWith('.json')) return parseAppCompose(bytes, undefined, file);
   const docker = readNamed(file, () => readDockerCompose(bytes));
   const settings = readSettings(dirname(file));
   const keyProvider = settings.members.key_provider ?? 'kms';

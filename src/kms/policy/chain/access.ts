@@ -1,5 +1,7 @@
+import { decodeText } from '../../../lib/encoding/text.js';
 import { KEY_MARK, type ProviderKey } from '../../config/chain-config.js';
 import { messageChain } from '../../../lib/errors/base.js';
+import { readOrThrow } from '../../../lib/errors/format-error.js';
 import { readWholeFile } from '../../../lib/files/read-file.js';
 import { webhookAddress } from '../webhook/webhook-address.js';
 import { NoVote } from './votes.js';
@@ -38,9 +40,16 @@ async function readKey(
   const text =
     'variable' in source
       ? (environment[source.variable] ?? '')
-      : await readWholeFile(source.file, MAX_KEY).then(String, (error: unknown) => {
-          throw new NoVote(`cannot read its key: ${messageChain(error)}`);
-        });
+      : await readWholeFile(source.file, MAX_KEY).then(
+          (bytes) =>
+            readOrThrow(
+              () => decodeText(bytes),
+              (reason) => new NoVote(`${name} ${reason}`),
+            ),
+          (error: unknown) => {
+            throw new NoVote(`cannot read its key: ${messageChain(error)}`);
+          },
+        );
   const value = text.trim();
   if (value === '') throw new NoVote(`its key is missing: ${name} is empty`);
   if (value.length > MAX_KEY || !SAFE[location].test(value))

@@ -48,8 +48,6 @@ export function decodeEnvelope(file: Uint8Array): Envelope {
   if (text.startsWith('{')) return sealed(bounded(file, MAX_SEALED_BYTES));
   const bytes = parseHex(text.replace(/^0x/, '').replaceAll(/\s/g, ''));
   if (bytes !== null) return legacy(bytes);
-  // Random bytes that begin like a byte order mark are often valid UTF-16.
-  if (file[0] === 0xff || file[0] === 0xfe) return legacy(file);
   throw new FormatError('is plain text: encrypt it with `dstack env seal`');
 }
 

@@ -62,7 +62,7 @@ it.each([
     before,
     after,
   );
-  for (const saved of [text, Buffer.from(`\uFEFF${text.replaceAll('\n', '\r\n')}`, 'utf16le')]) {
+  for (const saved of [text, `\uFEFF${text.replaceAll('\n', '\r\n')}`]) {
     const file = writeFleet(saved);
     expect(() => readFleetFile(file)).toThrow(fault);
     expect(() => readFleetFile(file)).toThrow(

@@ -176,14 +176,19 @@ describe('the service and `kms check`', () => {
   });
 });
 
-it.each(['utf8', 'utf16le'] as const)(
-  'an emergency stop saved as %s with a byte order mark applies at once',
-  async (encoding) => {
-    const { write, outcome } = load(valid);
-    write(Buffer.from('\ufeff{}\r\n', encoding));
-    expect(await outcome()).toBe('NOT_REGISTERED');
-  },
-);
+it('an emergency stop saved with a byte order mark applies at once', async () => {
+  const { write, outcome } = load(valid);
+  write(Buffer.from('\ufeff{}\r\n'));
+  expect(await outcome()).toBe('NOT_REGISTERED');
+});
+
+it('a policy saved as UTF-16 gets the grace period, like any malformed one', async () => {
+  const { write, outcome, clock } = load(valid);
+  write(Buffer.from('\ufeff{}\r\n', 'utf16le'));
+  expect(await outcome()).toBe('allowed');
+  clock.now = GRACE_MS;
+  expect(await outcome()).toBe('BACKEND_ANSWER_INVALID');
+});
 
 it('a list of only misspelt statuses gets the grace period, and never stops enclaves', async () => {
   const { write, outcome, clock } = load(valid);
