@@ -101,7 +101,7 @@ export async function besideFlood(site: Site): Promise<number> {
   const timer = setInterval(() => {
     const visitor = new Visitor(site, NETWORK.flood, visitors.length);
     visitors.push(visitor);
-    void visitor.askAsReleased().then((isAnswered) => (outcomes.add(isAnswered), visitor.hangUp()));
+    void visitor.askPlainly().then((isAnswered) => (outcomes.add(isAnswered), visitor.hangUp()));
   }, FLOOD_EVERY_MS);
   try {
     await pass(QUOTES.toFillTheQueue);
@@ -110,7 +110,7 @@ export async function besideFlood(site: Site): Promise<number> {
       return visitor.askForStatement().finally(() => visitor.hangUp());
     });
     if (outcomes.size < 2)
-      throw new Error(`the released verifiers were ${outcomes.has(true) ? 'all' : 'never'} served`);
+      throw new Error(`the plain challenges were ${outcomes.has(true) ? 'all' : 'never'} served`);
     return longest;
   } finally {
     clearInterval(timer);

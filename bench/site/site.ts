@@ -23,7 +23,7 @@ const ROWS: readonly Row[] = [
   ['refusals', 'their refusals', 0, 'most', 0],
   ['lone', 'a lone caller', 2, 'most', 1.2],
   ['ownQuote', "the application's slowest GetQuote beside the crowd", 2, 'most', 2.2],
-  ['besideFlood', 'a new verifier beside a flood of released ones', 2, 'most', 4],
+  ['besideFlood', 'a verifier beside a flood of plain challenges', 2, 'most', 4],
   ['agentMiB', "the agent's peak memory, MiB", 0, 'most', 200],
 ];
 

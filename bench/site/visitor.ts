@@ -61,8 +61,8 @@ export class Visitor {
     return null;
   }
 
-  /** Asks as a verifier of dstack-node 0.6 does, and returns whether it was answered. */
-  async askAsReleased(): Promise<boolean> {
+  /** Sends a plain challenge, which shares no quote, and returns whether it was answered. */
+  async askPlainly(): Promise<boolean> {
     return typeof (await this.#ask(newChallenge())) === 'string';
   }
 
