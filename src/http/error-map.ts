@@ -88,11 +88,8 @@ export function toWireError(error: unknown, showCauses = false): WireError {
 
 function reasonCode(error: unknown, showCauses: boolean): WireError['reason'] {
   if (error instanceof AppraisalError && error.code === 'SESSION_NOT_BOUND') return error.code;
-  for (
-    let link = error, depth = 0;
-    showCauses && link instanceof Error && depth < MAX_LINKS;
-    link = link.cause, depth++
-  )
+  if (!showCauses) return undefined;
+  for (let link = error, depth = 0; link instanceof Error && depth < MAX_LINKS; link = link.cause, depth++)
     if (link instanceof NoLookups) return 'NO_LOOKUPS';
   return undefined;
 }

@@ -82,7 +82,8 @@ it('the Connect library encodes one large answer in each turn of the event loop'
     ticking = setImmediate(tick);
   });
   onTestFinished(() => clearImmediate(ticking));
-  const { promise, resolve } = Promise.withResolvers<{ caCert: string }>();
+  let resolve: (answer: { caCert: string }) => void;
+  const promise = new Promise<{ caCert: string }>((settle) => (resolve = settle));
   let waiting = 0;
   const together = bindMethod(KMS.method.getTempCaCert, () => {
     if (++waiting === 3) resolve({ caCert: 'a'.repeat(MIB) });
