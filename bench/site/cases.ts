@@ -109,8 +109,7 @@ export async function besideFlood(site: Site): Promise<number> {
       const visitor = new Visitor(site, NETWORK.lone, 1);
       return visitor.askForStatement().finally(() => visitor.hangUp());
     });
-    if (outcomes.size < 2)
-      throw new Error(`the plain challenges were ${outcomes.has(true) ? 'all' : 'never'} served`);
+    if (outcomes.size < 2) throw new Error(`the plain challenges were ${outcomes.has(true) ? 'all' : 'never'} served`);
     return longest;
   } finally {
     clearInterval(timer);

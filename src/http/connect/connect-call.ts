@@ -66,14 +66,13 @@ export class ConnectCall {
   /** Runs a handler under the limits and the deadline. */
   unary<T extends object>(context: HandlerContext, handler: (call: Call) => T | Promise<T>): Promise<T> {
     const { call } = this;
-    const work = async (): Promise<T> => {
+    const inTurn = (answer: T): T | Promise<T> => (isLarge(answer) ? this.#awaitTurn(answer) : answer);
+    // A handler that returns at once needs no timer of the pipeline.
+    const work = (): T | Promise<T> => {
       // No handler may run once its call has been recorded.
       if (call.settled) throw clientHasGone();
-      const answer = await handler(call);
-      if (!isLarge(answer)) return answer;
-      await (largeAnswers = largeAnswers.then(() => nextTurn()));
-      if (call.response.destroyed) throw clientHasGone();
-      return answer;
+      const answer = handler(call);
+      return answer instanceof Promise ? answer.then(inTurn) : inTurn(answer);
     };
     this.#state = 'running';
     return new Promise((resolve, reject) => {
@@ -84,6 +83,12 @@ export class ConnectCall {
       const fail = (error: unknown): void => reject(this.refuse(error));
       this.#limits.pipeline.perform(call, work, context.timeoutMs() ?? null, done, fail);
     });
+  }
+
+  async #awaitTurn<T>(answer: T): Promise<T> {
+    await (largeAnswers = largeAnswers.then(() => nextTurn()));
+    if (this.call.response.destroyed) throw clientHasGone();
+    return answer;
   }
 
   /** Runs a long-lived server stream. The call is recorded when the stream ends. */

@@ -8,6 +8,7 @@ import { parseTimeout as parseGrpcTimeout } from '@connectrpc/connect/protocol-g
 import { invalidArgument, PayloadTooLargeError, ServiceError } from '../../lib/errors/service-error.js';
 import { BodyClaim } from '../body-claim.js';
 import { awaitTurn, isHttp2, noRoom, readBody } from '../body.js';
+import type { HttpRequest } from '../connection.js';
 import { headerValue } from '../exchange.js';
 import { checkProtobuf } from '../protobuf-request.js';
 import { jsonText } from '../rest/json-request.js';
@@ -27,10 +28,21 @@ export interface MethodRules {
 const ENVELOPE_BYTES = 5;
 /** A timer of Node that is set for longer fires at once. */
 const LONGEST_TIMER_MS = 2 ** 31 - 1;
-const TIMEOUTS = [
+const TIMEOUTS = new Map([
   ['grpc-timeout', parseGrpcTimeout],
   ['connect-timeout-ms', parseConnectTimeout],
-] as const;
+]);
+
+function headersForAdapter(request: HttpRequest): IncomingHttpHeaders {
+  // The adapter makes a URL of the host, and throws if it cannot. It would allocate an announced length at once.
+  const headers: IncomingHttpHeaders = { host: 'localhost' };
+  for (const name in request.headers) {
+    if (name.startsWith(':') || name === 'host' || name === 'content-length') continue;
+    const { timeoutMs = 0 } = TIMEOUTS.get(name)?.(headerValue(request, name), Infinity) ?? {};
+    if (timeoutMs <= LONGEST_TIMER_MS) headers[name] = request.headers[name];
+  }
+  return headers;
+}
 
 /**
  * The request as the Connect adapter reads it. The library would read from any caller, without a budget, and decode
@@ -59,12 +71,7 @@ export class AdapterRequest extends EventEmitter {
     this.method = request.method;
     this.url = target.path;
     this.httpVersion = isHttp2(request) ? '2.0' : request.httpVersion;
-    // The adapter makes a URL of the host, and throws if it cannot. It would allocate an announced length at once.
-    this.headers = { ...request.headers, host: 'localhost', 'content-length': undefined };
-    for (const [name, parse] of TIMEOUTS) {
-      const { timeoutMs = 0 } = parse(headerValue(request, name), Infinity);
-      if (timeoutMs > LONGEST_TIMER_MS) this.headers[name] = undefined;
-    }
+    this.headers = headersForAdapter(request);
     this.#rules = rules;
     this.#limits = limits;
     this.#isJson = /json/i.test(this.headers['content-type'] ?? '');
