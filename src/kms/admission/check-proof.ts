@@ -1,6 +1,6 @@
 import { timingSafeEqual } from 'node:crypto';
 import { isOrdered } from '../../attestation/evidence/ordered.js';
-import { claimsOfProof, makeProof, PROOF_BYTES, type ProofEpochs } from '../../lib/crypto/key-proof.js';
+import { claimsOfProof, PROOF_BYTES, type ProofEpochs } from '../../lib/crypto/key-proof.js';
 import { AppraisalError } from '../../lib/errors/appraisal-error.js';
 import { NO_LEAK } from '../epochs/app-leak.js';
 import type { EpochRequest } from '../epochs/grant-epochs.js';
@@ -47,8 +47,8 @@ export function checkProof(request: ProofRequest, allowed: Allowed, rules: Proof
   if (claims === null) throw invalid(`must have ${PROOF_BYTES} bytes`);
   const { keyring } = allowed;
   if (claims.rootEpoch >= keyring.epochs.length) throw invalid('names a root epoch that this KMS lacks');
-  const key = keyring.at(claims.rootEpoch).deriver.proofKey(Buffer.from(allowed.appId, 'hex'), claims);
-  if (!timingSafeEqual(proof, makeProof(key, verified.reportData, claims.end)))
+  const { deriver } = keyring.at(claims.rootEpoch);
+  if (!timingSafeEqual(proof, deriver.proof(Buffer.from(allowed.appId, 'hex'), claims, verified.reportData)))
     throw invalid(
       `is not one for this evidence, by this application's proof key of root epoch ${claims.rootEpoch} and app epoch ${claims.appEpoch}`,
     );

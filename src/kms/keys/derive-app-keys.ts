@@ -1,8 +1,14 @@
 import { BoundedMap } from '../../lib/async/bounded-map.js';
 import { HKDF_SALT, hkdfSha256 } from '../../lib/crypto/hkdf.js';
-import { type ProofEpochs, type ProofKey, proofKeyOf } from '../../lib/crypto/key-proof.js';
+import {
+  makeProof,
+  type ProofClaims,
+  type ProofEpochs,
+  type ProofKey,
+  proofKeyOf,
+} from '../../lib/crypto/key-proof.js';
 import { dhSecret, type P256Key, p256ChildKey } from '../../lib/crypto/p256.js';
-import { uint32 } from '../../lib/encoding/bytes.js';
+import { uint32, uint64 } from '../../lib/encoding/bytes.js';
 import { K256Key, SIGNED_MESSAGE_PREFIX, signMessage } from '../../lib/crypto/sign-message.js';
 import { x25519PublicKey } from '../../lib/crypto/x25519.js';
 import type { RootEpoch } from './root-keys.js';
@@ -18,6 +24,8 @@ const EPOCH = Buffer.from('app-epoch-v1:');
 const CACHED_APPS = { capacity: 1024, maxKeyLength: 24 };
 /** Instances whose disk keys are cached. The key is application id, epoch and instance id. */
 const CACHED_DISKS = { capacity: 4096, maxKeyLength: 44 };
+/** Certificates whose proofs are cached. The key is application id, both epochs, the end and the report data. */
+const CACHED_PROOFS = { capacity: 1024, maxKeyLength: 100 };
 
 export interface X25519Pair {
   /** 32 bytes, stored unclamped; X25519 clamps on use. */
@@ -44,6 +52,7 @@ export class AppKeyDeriver {
   readonly #roots: Pick<RootEpoch, 'rootCaKey' | 'k256'>;
   readonly #apps = new BoundedMap<DerivedApp>(CACHED_APPS);
   readonly #disks = new BoundedMap<Uint8Array>(CACHED_DISKS);
+  readonly #proofs = new BoundedMap<Uint8Array>(CACHED_PROOFS);
 
   constructor(roots: Pick<RootEpoch, 'rootCaKey' | 'k256'>) {
     this.#roots = roots;
@@ -92,6 +101,20 @@ export class AppKeyDeriver {
    */
   proofKey(appId: Uint8Array, epochs: ProofEpochs): ProofKey {
     return deriveProofKey(this.#roots.k256.scalar, appId, epochs);
+  }
+
+  /**
+   * The one proof that is right for these claims and this evidence. Every call of a connection repeats it.
+   * @throws RangeError unless `appId` is 20 bytes
+   */
+  proof(appId: Uint8Array, claims: ProofClaims, reportData: Uint8Array): Uint8Array {
+    requireAppId(appId);
+    const { rootEpoch, appEpoch, end } = claims;
+    const key = Buffer.concat([appId, uint32(rootEpoch), uint32(appEpoch), uint64(end), reportData]).toString('latin1');
+    // The copy lets go of the pool that Node has cut the bytes from.
+    return this.#proofs.getOrCreate(key, () =>
+      Uint8Array.from(makeProof(this.proofKey(appId, claims), reportData, end)),
+    );
   }
 
   #app(appId: Uint8Array, appEpoch: number): DerivedApp {

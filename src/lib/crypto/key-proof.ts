@@ -12,6 +12,11 @@ export interface ProofEpochs {
   readonly appEpoch: number;
 }
 
+export interface ProofClaims extends ProofEpochs {
+  /** The last second in which the proof counts. */
+  readonly end: bigint;
+}
+
 export interface ProofKey extends ProofEpochs {
   /** 32 bytes. */
   readonly key: Uint8Array;
@@ -29,7 +34,7 @@ export function makeProof({ key, rootEpoch, appEpoch }: ProofKey, reportData: Ui
 }
 
 /** What a proof claims, unverified; null unless it has the length of one. */
-export function claimsOfProof(proof: Uint8Array): (ProofEpochs & { readonly end: bigint }) | null {
+export function claimsOfProof(proof: Uint8Array): ProofClaims | null {
   if (proof.length !== PROOF_BYTES) return null;
   const bytes = Buffer.from(proof);
   return { rootEpoch: bytes.readUInt32BE(0), appEpoch: bytes.readUInt32BE(4), end: bytes.readBigUInt64BE(8) };

@@ -126,6 +126,17 @@ it('takes a proof of any held epoch, and none with a changed byte, of another ap
   expect(outcomeOf({ proof: proofOf([3, 7], NOW - 1) })).toBe('PROOF_EXPIRED');
 });
 
+it('does not take a proof that it has just accepted as one of another application', () => {
+  const proof = proofOf([0, 0]);
+  expect(outcomeOf({ proof })).toBe('accepted');
+  const granted = { rootEpoch: 0, appEpoch: 0 };
+  const other = { appId: hex(randomBytes(20)), decision: { gatewayAppId: '' }, granted, keyring };
+  const rules = { insecureKeysWithoutProof: false, clock: () => NOW };
+  expect(() => checkProof({ verified: running, proof }, other, rules)).toThrow(
+    expect.objectContaining({ code: 'PROOF_INVALID' }),
+  );
+});
+
 it.each([
   ['before the root after the leak is current', 1, undefined, [0, 0], [1, 5], 'accepted'],
   ['of a leaked root, for itself', 2, undefined, [1, 1], [1, 1], 'accepted'],
