@@ -36,8 +36,8 @@ it('writes an upstream file back byte for byte', () => {
   expect(formatAppKeys(parseAppKeys(text))).toBe(text);
 });
 
-it('writes later epochs where upstream dstack and version 0.1 read them', () => {
-  expect(formatAppKeys(parseAppKeys(file(TEMPORARY_CA, EPOCHS)))).toBe(file({ ...TEMPORARY_CA, ...EPOCHS }, EPOCHS));
+it('writes later epochs where upstream dstack reads them', () => {
+  expect(formatAppKeys(parseAppKeys(file(TEMPORARY_CA, EPOCHS)))).toBe(file({ ...TEMPORARY_CA, ...EPOCHS }));
 });
 
 it.each([

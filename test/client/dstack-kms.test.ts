@@ -204,14 +204,10 @@ describe('DstackKms', () => {
       expect(() => program({ trustRoots: wrong as never })).toThrow('trustRoots must name certificates in DER');
   });
 
-  it('takes a flag from an environment variable', async () => {
-    const client = program({ insecureAllowUnpinnedKms: 'true' as never });
-    expect(await client.getKey('a')).toEqual(await program().getKey('a'));
-  });
-
   it('does not take "false" for true, nor ignore an epoch under another name', async () => {
     for (const name of ['insecureAllowUnpinnedKms', 'insecureAllowUnattestedKms', 'bindSession'])
-      expect(() => program({ [name]: 'false' })).toThrow(`${name} is neither true nor false`);
+      for (const text of ['false', 'true'])
+        expect(() => program({ [name]: text })).toThrow(`${name} is neither true nor false`);
     for (const name of ['usageServerAuth', 'usageClientAuth', 'usageRaTls', 'withAppInfo'])
       await expect(program().getTlsKey({ [name]: 'false' })).rejects.toThrow(`${name} is neither true nor false`);
     await expect(sealEnv({}, { url, root, appId: '', legacy: 'false' as never })).rejects.toThrow('legacy is neither');

@@ -282,9 +282,9 @@ describe('createAttestationPage', () => {
 
   it('never places a challenge verbatim', async () => {
     const page = await open(developmentTdx()).get(bytes('746573742063 6f6e74656e74'.replace(' ', '')), 'peer');
-    // notes/attestation.md section 4: tag app-data, content "test content"
+    // notes/attestation.md section 4: SHA-512 of "dstack-challenge:test content"
     expect(hex(page.reportData)).toBe(
-      '7ea0b744ed5e9c0c83ff9f575668e1697652cd349f2027cdf26f918d4c53e8cd50b5ea9b449b4c3d50e20ae00ec29688d5a214e8daff8a10041f5d624dae8a01',
+      'e1920fa78b672a74569dc2a5e3947deb774e8b0c498778bb3fc0e65899c76d2079fc85cd31b1676c153ce3b4519ef04485cb33fa56a89d553cd89fb306c32261',
     );
     expect(embedded(page.quote ?? new Uint8Array())).toBe(hex(page.reportData));
     expect(decodeAttestation(page.attestation).platform.kind).toBe('tdx');

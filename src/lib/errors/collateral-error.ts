@@ -26,4 +26,7 @@ export class CollateralError extends DstackError<CollateralCode> {
 }
 
 /** This process asks no vendor's service, so waiting does not help. */
-export class NoLookups extends CollateralError {}
+export class NoLookups extends CollateralError {
+  /** Callers of the libraries know only this name. */
+  override name = 'CollateralError';
+}

@@ -255,7 +255,7 @@ it('a client that pins the current root gets the keys of an earlier one, and kee
     attest: async (reportData) => encodeAttestation(await machine.attest(reportData)),
   });
   const keys = JSON.parse(await client.getAppKeys({ rootEpoch: 0 })) as Record<string, unknown>;
-  expect(keys).toMatchObject({ k256_key: KEYS['root 0, app 1'].k256_key, app_epoch: 1 });
+  expect(keys).toMatchObject({ k256_key: KEYS['root 0, app 1'].k256_key, key_provider: { Kms: { app_epoch: 1 } } });
   expect(rootIn(keys)).toBe(root);
   expect(await client.getKeyWithEpochs('wallet', { appEpoch: 0 })).toMatchObject({ rootEpoch: 1, appEpoch: 0 });
   expect(await client.getKeyWithEpochs('wallet', Object.create({ root_epoch: 0 }))).toHaveProperty('root_epoch', 0);

@@ -96,7 +96,7 @@ it('a root after a leak, and any later one, leaves only on a bound session to a 
   for (const latest of [1, 2]) {
     expect((await ask(latest, { listener: 'admin' })).evidence).toHaveLength(latest + 1);
     await expect(ask(latest, { listener: 'admin', sessionBound: false })).rejects.toThrow('session is not bound');
-    await expect(ask(latest, { knowsLeakMark: false })).rejects.toThrow('upgrade the KMS that asks');
+    await expect(ask(latest, { knowsLeakMark: false })).rejects.toThrow('the KMS that asks must be dstack-node');
   }
   expect((await ask(0, { knowsLeakMark: false, sessionBound: false })).letters).toBe('A');
 });

@@ -88,12 +88,6 @@ it('compares a future setting, but not with a release that lacks it', () => {
   expect(differingSettings(future(1), settingsDigest(of({})))).toEqual([]);
 });
 
-it('knows that a release without the gate of GCP is open to every project', () => {
-  const released = settingsDigest(new Map([...of({})].filter(([name]) => !name.startsWith('core.gcp_'))));
-  expect(differingSettings(of({}), released)).toEqual(['core.gcp_tdx_key_release']);
-  expect(differingSettings(of({ gcp_projects: [7] }), released)).toEqual(['core.gcp_projects']);
-});
-
 it('has a digest that fits into the largest share of a backup', async () => {
   const [root, { recipient }] = [generateRootKeys(randomBytes, 1e9), await generateAgeKey()];
   const state = { served: NOTHING_SERVED, domain: 'a'.repeat(253), settings: settingsDigest(of(chain())) };

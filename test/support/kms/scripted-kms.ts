@@ -115,7 +115,7 @@ export async function startScriptedKms() {
       return { attestation: hex(sessionReportData({ exporter, spki: TLS_KEY.spki, nonce })), ...changes };
     }
     if (script.demandsBinding && /Key$|^Sign|^Issue/.test(method) && !bound.has(socket))
-      return { error: 'session is not bound' };
+      return { error: 'session is not bound', reason: 'SESSION_NOT_BOUND' };
     return { ...GENUINE[method as keyof typeof GENUINE], ...changes };
   };
   let offered: readonly string[] = [];
