@@ -7,8 +7,8 @@ import type { MethodOptions } from './method.js';
 /** Longest part of an unknown name that an error repeats, in characters. */
 const MAX_ECHO = 64;
 
-/** Names that choose a generation of keys, as `normalizedName` writes them. */
-const EPOCHS: ReadonlySet<string> = new Set(['rootepoch', 'appepoch', 'epoch']);
+/** Names that choose a generation of keys, as `normalizedName` writes them, also with a misspelt end. */
+const EPOCH = /^(?:rootep|appep|epoch)/;
 
 /** Names under which callers demand that evidence holds their bytes, likewise. */
 const DEMANDS: ReadonlySet<string> = new Set([
@@ -118,7 +118,7 @@ export class UnreadData {
 
   /** Without such a field, the answer would be of another epoch, or evidence that lacks the caller's bytes. */
   #isBinding(name: string): boolean {
-    return EPOCHS.has(normalizedName(name)) || (this.#givesEvidence && isDemand(name));
+    return EPOCH.test(normalizedName(name)) || (this.#givesEvidence && isDemand(name));
   }
 
   /** A client of several services may send its bytes under each name that one of them reads. */

@@ -17,6 +17,8 @@ it('no path of the agent drops an epoch', async () => {
     ['/GetKey', { path: 'db', app_epoch: 1 }],
     ['/GetKey', { path: 'db', rootEpoch: 1 }],
     ['/GetKey', { path: 'db', epoch: 1 }],
+    ['/GetKey', { path: 'db', root_epochs: 1 }],
+    [`${CONNECT}/GetKey`, { path: 'db', appEpch: 1 }],
     ['/GetKey?path=db&app_epoch=1', null],
     ['/GetKey?root_epoch=0', { path: 'db' }],
     [`${CONNECT}/GetKey`, { path: 'db', appEpoch: 1 }],
