@@ -25,8 +25,9 @@ const LOADED =
 /** These files say who may log in, or which programs a machine or a server starts. */
 const OBEYED =
   /\/\.ssh(\/authorized_keys2?)?$|^\/(etc\/(passwd|shadow|sudoers|ssh\/|supervisor|nginx\/(nginx\.conf|conf\.d))|(etc|run)\/systemd\/)/;
-/** A mount with such a name is there to be run, whichever program loads it. */
+/** A file with such a name is there to be run, whichever program loads it. */
 const NAMED_AS_CODE = /\.(py[cw]?|[cm]?[jt]s|(ba)?sh|rb|php|pl|lua|jar|war|so|wasm)$/;
+const URL_WITH_PATH = /^https?:\/\/[^/]+\//;
 const DIGEST = /(?<![\w:/])[0-9a-f]{32,128}(?!\w)/i;
 const HASHES = /\b(md5|sha\d*|b2)sum\b|\bopenssl\b/;
 const UNKNOWN_FOLDER = '/\0';
@@ -53,11 +54,6 @@ export class ContentFlow {
     this.#folder = this.#resolve(folder);
   }
 
-  mount(path: string, origin: Origin | null): void {
-    this.files.set(path, origin);
-    if (NAMED_AS_CODE.test(path)) this.#run(origin ?? undefined);
-  }
-
   seal(name: string): void {
     this.#variables.set(name, { text: `\0${name}\0.`, origin: SEALED });
   }
@@ -81,7 +77,8 @@ export class ContentFlow {
   }
 
   runs(): readonly Run[] {
-    for (const [path, origin] of this.files) if (LOADED.test(path) || OBEYED.test(path)) this.#run(origin ?? undefined);
+    for (const [path, origin] of this.files)
+      if ([LOADED, OBEYED, NAMED_AS_CODE].some((kind) => kind.test(path))) this.#run(origin ?? undefined);
     return this.#runs;
   }
 
@@ -180,6 +177,8 @@ export class ContentFlow {
     if (known[0] === 'read') for (const name of named) this.assign(this.#place, name, '\0\0', input);
 
     const downloads = downloadsOf(known);
+    if (downloads === null && named.some((text) => URL_WITH_PATH.test(text) && NAMED_AS_CODE.test(text)))
+      this.#run({ place: this.#place, name: 'a URL' });
     const output = downloads === null ? read : { place: this.#place, name: `a download by ${known[0]}` };
     const written = output === SEALED ? { place: this.#place, name: 'a file with a sealed value' } : output;
     for (const target of [...(downloads ?? copiesOf(known)), ...redirected('>')])

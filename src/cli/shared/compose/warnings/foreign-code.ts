@@ -86,7 +86,7 @@ function containerOf(
       if (typeof origin === 'string') {
         flow.files.set(target, null);
         flow.scripts.set(target, origin);
-      } else flow.mount(target, origin && { place: placeOf(key), name: `${origin.name} at ${shortened(target)}` });
+      } else flow.files.set(target, origin && { place: placeOf(key), name: `${origin.name} at ${shortened(target)}` });
   for (const { source, target } of mountsOf(service))
     for (const { writer, volume, path, origin } of written)
       if (volume === source && writer !== service) flow.files.set(posix.resolve('/', target, path), origin);

@@ -69,6 +69,8 @@ it.each([
   'apt-get update && apt-get -y install a',
   'apk add --no-cache a',
   `deno run -A ${URL}/a.ts`,
+  `run -A ${URL}/a.ts`,
+  `wget ${URL}/app.py && streamlit run app.py`,
   'docker run --rm -v /a:/a -e A=1 alpine:latest true',
 ])('is certain of %j', (script) => {
   for (const [place, { places }] of everywhere(script)) expect(places).toEqual([place]);
@@ -91,6 +93,8 @@ it.each([
   `curl -o /data.json ${URL} && node app.js /data.json`,
   `curl ${URL} | python3 -c 'import sys'`,
   `curl ${URL} | grep node`,
+  'app https://example.sh',
+  `curl -fs ${URL}/app.js > /dev/null`,
   `token=$(curl ${URL} | jq -r .token); app "$token"`,
   'pip install --require-hashes -r requirements.txt',
   'npm ci && npx --no a',
