@@ -24,6 +24,7 @@ it.each([
   ['Connect', post(GET_KEY_PATH, '{}', JSON_TYPE).join(''), 200],
   ['Connect, later', post(GET_KEY_PATH, '{"name":"later"}', JSON_TYPE).join(''), 200],
   ['Connect, refused', post(GET_KEY_PATH, '{"name":"missing"}', JSON_TYPE).join(''), 404],
+  ['Connect, with another verb', get(GET_KEY_PATH), 405],
   ['an unknown method', get('/prpc/Nothing?json'), 400],
 ])('an audit record that cannot be written costs no answer over %s', async (_, request, status) => {
   expect((await raw(listener, request)).status).toBe(status);

@@ -23,6 +23,11 @@ export function refuseMediaType(responder: Responder, exchange: Exchange, { meth
   responder.send(exchange, 415, 'text/plain; charset=utf-8', `Unsupported Media Type. ${step}\n`);
 }
 
+/** Connect allows a GET only for methods that are marked as free of side effects, and none of ours is. */
+export function refuseVerb(responder: Responder, exchange: Exchange): void {
+  responder.send(exchange, 405, 'text/plain; charset=utf-8', 'Method Not Allowed. Send a POST.\n', { allow: 'POST' });
+}
+
 /** Fails a gRPC or gRPC-Web call in the Trailers-Only form; otherwise returns false and does nothing. */
 export function refuseOverGrpc(
   responder: Responder,

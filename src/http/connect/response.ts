@@ -7,7 +7,7 @@ import { sharedCopy } from '../large-answers.js';
 import type { Responder } from '../respond.js';
 import { whenClosed } from '../unsent-answers.js';
 import type { ConnectCall } from './connect-call.js';
-import { grpcMessage, refuseMediaType } from './refusals.js';
+import { grpcMessage, refuseMediaType, refuseVerb } from './refusals.js';
 
 type Fields = Record<string, string>;
 
@@ -98,6 +98,7 @@ export class AdapterResponse extends EventEmitter {
       this.#stream.end();
       return;
     }
+    if (this.#status === 405) return refuseVerb(this.#responder, exchange);
     if (this.#status === 415) return refuseMediaType(this.#responder, exchange, method);
     const { 'content-type': type = 'text/plain; charset=utf-8', 'content-length': _, ...headers } = this.#headers;
     const body = sharedCopy(pieces.length === 1 && pieces[0] !== undefined ? pieces[0] : Buffer.concat(pieces));
