@@ -1,8 +1,8 @@
 import { loadNative } from '../native/loader.js';
 
 const EVERY_MS = 1_000;
-/** An agent stays below this under its application's calls, which therefore pay nothing for it. */
-const FROM_BYTES = 128 * 2 ** 20;
+/** An agent stays below this under its application's prpc calls, which therefore pay nothing for it. */
+const FROM_BYTES = 112 * 2 ** 20;
 
 /** By itself, malloc keeps the room of a crowd's TLS handshakes and connections for as long as the process runs. */
 export function keepHeapTrimmed(): void {
