@@ -136,5 +136,5 @@ export default defineConfig(({ mode }) => {
     process.exit(1);
   }
   // All suites transform the same sources.
-  return { root: import.meta.dirname, test: { ...test, experimental: { fsModuleCache: true } } };
+  return { root: import.meta.dirname, test: { ...test, fsModuleCache: true } };
 });

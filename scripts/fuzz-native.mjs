@@ -18,7 +18,7 @@ const program = join(out, 'device-answer');
 const findings = join(root, 'fuzz/findings');
 for (const folder of [corpus, findings]) mkdirSync(folder, { recursive: true });
 run('clang++', [
-  '-std=c++17',
+  '-std=c++23',
   '-O1',
   '-g',
   '-Wall',

@@ -13,7 +13,7 @@ const sources = join(root, 'native', 'src');
 const ADDON = 'dstack_native.node';
 
 const FLAGS = [
-  '-std=c++17',
+  '-std=c++23',
   '-O2',
   '-fPIC',
   '-fvisibility=hidden',

@@ -39,7 +39,7 @@ export async function supervise(order: FuzzOrder): Promise<FuzzResult> {
     else findings.push(`${report.text}\n  input: ${report.path}`);
   });
   await new Promise<void>((resolve) => {
-    worker.on('error', (error) => findings.push(died(order, error)));
+    worker.on('error', (error: Error) => findings.push(died(order, error)));
     worker.on('exit', () => resolve());
   });
   clearInterval(watch);

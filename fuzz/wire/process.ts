@@ -69,7 +69,7 @@ function vsockShim(): string {
     mkdirSync(dirname(library), { recursive: true });
     execFileSync(
       process.env['CXX'] ?? 'c++',
-      ['-std=c++17', '-O1', '-fPIC', '-shared', source, '-o', library, '-ldl'],
+      ['-std=c++23', '-O1', '-fPIC', '-shared', source, '-o', library, '-ldl'],
       { stdio: ['ignore', 'inherit', 'inherit'] },
     );
   }

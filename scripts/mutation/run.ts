@@ -41,7 +41,7 @@ const vitest = await createVitest(
     testTimeout: TIMEOUT_MS,
     execArgv: ['--no-warnings'],
     // The cache knows a file by its text on the disk, which has no mutants.
-    experimental: { fsModuleCache: false },
+    fsModuleCache: false,
   },
   { plugins: [{ name: 'mutants', enforce: 'pre', load: (path) => code.get(path) }] },
 );

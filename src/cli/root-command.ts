@@ -5,14 +5,12 @@ import { expandPathOptions } from './option-values.js';
 /** `dstack` itself, without any of its commands. */
 export function rootCommand(): Command {
   const { version, rev } = buildVersion();
-  return (
-    new Command('dstack')
-      .description('Guest Agent, KMS and Onboard services of the dstack confidential-computing platform')
-      .version(`${version} (${rev})`)
-      // For commands with subcommands: an option behind a subcommand belongs to that.
-      .enablePositionalOptions()
-      .hook('preAction', (_program, command) => expandPathOptions(command))
-  );
+  return new Command('dstack')
+    .description('Guest Agent, KMS and Onboard services of the dstack confidential-computing platform')
+    .version(`${version} (${rev})`)
+    // For commands with subcommands: an option behind a subcommand belongs to that.
+    .enablePositionalOptions()
+    .hook('preAction', (_program, command) => expandPathOptions(command));
 }
 
 /** Settings common to all commands: exit status 2 when used wrongly, and help without defaults that say nothing. */

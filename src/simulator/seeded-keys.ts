@@ -87,7 +87,7 @@ function sign(curve: SeededCurve, secret: bigint, message: Uint8Array, format: '
   const { ecdsa, hash, width } = CURVES[curve];
   const { Fn } = ecdsa.Point;
   const digest = Fn.create(bytesToNumberBE(createHash(hash).update(message).digest()));
-  const hmac = (key: Uint8Array, data: Uint8Array): Buffer => createHmac(hash, key).update(data).digest();
+  const hmac = (key: Uint8Array, data: Uint8Array): Buffer<ArrayBuffer> => createHmac(hash, key).update(data).digest();
   const draw = createHmacDrbg<Uint8Array>(width, width, hmac);
   const seed = Buffer.concat([Fn.toBytes(secret), Fn.toBytes(digest)]);
   const nonce = draw(seed, (bytes) => (Fn.isValidNot0(bytesToNumberBE(bytes)) ? bytes : undefined));

@@ -2,7 +2,7 @@
 import { copyFileSync, mkdtempSync, rmSync, writeFileSync } from 'node:fs';
 import { tmpdir } from 'node:os';
 import { join } from 'node:path';
-import fc from 'fast-check';
+import * as fc from 'fast-check';
 import { expect, it, onTestFinished } from 'vitest';
 import { allow, revoke } from '../../src/cli/policy/command.js';
 import { changedLines, loadPolicyFile, without } from '../../src/cli/policy/edit.js';

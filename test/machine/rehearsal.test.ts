@@ -1,5 +1,5 @@
 import { once } from 'node:events';
-import fc from 'fast-check';
+import * as fc from 'fast-check';
 import { afterAll, beforeAll, describe, expect, it, vi } from 'vitest';
 import { asDelivered, environmentFileText } from '../../src/cli/dev/containers/environment-file.js';
 import { startLaptop } from '../support/machine/laptop.js';

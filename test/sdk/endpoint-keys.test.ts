@@ -5,7 +5,7 @@ import { mkdirSync, rmSync, symlinkSync, writeFileSync } from 'node:fs';
 import { type AddressInfo, connect } from 'node:net';
 import { dirname, join } from 'node:path';
 import { createServer } from 'node:tls';
-import fc from 'fast-check';
+import * as fc from 'fast-check';
 import { describe, expect, it, onTestFinished, type TestContext } from 'vitest';
 import { certificateKey } from '../../sdk/typescript/src/certificate-key.js';
 import { startMachine, verify } from '../support/cli/machines.js';

@@ -3,7 +3,7 @@ import { join } from 'node:path';
 import { Readable } from 'node:stream';
 import { pathToFileURL } from 'node:url';
 import { inspect } from 'node:util';
-import fc from 'fast-check';
+import * as fc from 'fast-check';
 import { describe, expect, it, vi } from 'vitest';
 import { DstackError, mutualTls, type MutualTlsOptions } from '../../sdk/typescript/src/index.js';
 import { readStream } from '../../sdk/typescript/src/workload-api.js';

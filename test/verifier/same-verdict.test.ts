@@ -1,6 +1,6 @@
 import { createHash } from 'node:crypto';
 import { readFileSync } from 'node:fs';
-import fc from 'fast-check';
+import * as fc from 'fast-check';
 import { expect, it } from 'vitest';
 import type { EvidenceVerdict } from '../../src/attestation/index.js';
 import { WAIVERS } from '../../src/attestation/verdict/accepted-names.js';

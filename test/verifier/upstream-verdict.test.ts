@@ -1,4 +1,4 @@
-import fc from 'fast-check';
+import * as fc from 'fast-check';
 import { expect, it } from 'vitest';
 import { isAcpiData } from '../../src/attestation/event-log/ccel.js';
 import type { TdxEvent } from '../../src/attestation/evidence/attestation.js';

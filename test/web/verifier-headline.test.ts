@@ -1,4 +1,4 @@
-import fc from 'fast-check';
+import * as fc from 'fast-check';
 import { expect, test } from 'vitest';
 import type { EvidenceVerdict, Row, RowName } from '../../src/attestation/verdict/verdict.js';
 import { headlineOf } from '../../web/verifier/headline.js';

@@ -1,6 +1,6 @@
 import { type ExportResult, ExportResultCode } from '@opentelemetry/core';
 import { JsonTraceSerializer, ProtobufTraceSerializer } from '@opentelemetry/otlp-transformer';
-import type { ReadableSpan, SpanExporter } from '@opentelemetry/sdk-trace-base';
+import type { ReadableSpan, SpanExporter } from '@opentelemetry/sdk-trace';
 import { HttpClient, type HttpResponse } from '../../http/client/client.js';
 import { isCertificateRefused, NoResponse } from '../../http/client/failures.js';
 import { backoff, type BackoffRange } from '../../lib/async/backoff.js';

@@ -1,6 +1,6 @@
 import { ROOT_CONTEXT, SpanKind, SpanStatusCode, trace } from '@opentelemetry/api';
 import { defaultResource, detectResources, envDetector, resourceFromAttributes } from '@opentelemetry/resources';
-import { BasicTracerProvider, BatchSpanProcessor } from '@opentelemetry/sdk-trace-base';
+import { TracerProvider, BatchSpanProcessor } from '@opentelemetry/sdk-trace';
 import type { OtlpSettings } from '../config/otlp-settings.js';
 import { buildVersion } from '../../lib/files/build-version.js';
 import { PROBES } from '../../http/call-log.js';
@@ -16,11 +16,11 @@ export function otlpTracer(
 ): { readonly tracer: Tracer; readonly shutdown: () => Promise<void> } {
   const { version } = buildVersion();
   const exporter = new OtlpExporter(settings, log);
-  const provider = new BasicTracerProvider({
+  const provider = new TracerProvider({
     resource: defaultResource()
       .merge(resourceFromAttributes({ 'service.name': serviceName, 'service.version': version }))
       .merge(detectResources({ detectors: [envDetector] })),
-    spanProcessors: [new BatchSpanProcessor(exporter)],
+    spanProcessors: [new BatchSpanProcessor({ exporter })],
   });
   const sdk = provider.getTracer('dstack-node', version);
   const tracer: Tracer = (name, kind, parent) => {

@@ -32,7 +32,8 @@ export const JAVASCRIPT_SECP256K1: Secp256k1 = {
 
 type Signed = ReturnType<Secp256k1['ecdsaSign']>;
 
-const hmac = (key: Uint8Array, message: Uint8Array): Uint8Array => createHmac('sha256', key).update(message).digest();
+const hmac = (key: Uint8Array, message: Uint8Array): Uint8Array<ArrayBuffer> =>
+  createHmac('sha256', key).update(message).digest();
 
 /**
  * The library's `sign` reduces the digest modulo n before it derives the nonce, and the binding does not. Their signatures

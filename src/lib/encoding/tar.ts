@@ -1,5 +1,5 @@
-import { Parser } from 'tar/parse';
-import type { ReadEntry } from 'tar/read-entry';
+// The main entries of the package are minified, which auditors could not read.
+import { type EntryData, Parser } from 'tar/core/raw';
 import { DstackError } from '../errors/base.js';
 
 /** The bytes are not a tar archive, or one with anything but files and directories. */
@@ -21,34 +21,30 @@ export interface TarFile {
 
 const BLOCK = 512;
 const MAX_MEMBERS = 4096;
+/** The library reports no extended header, so this bounds a chain of them. */
+const MAX_HEADER_BYTES = 16 * 2 ** 20;
 
 /** Reads a tar archive as it arrives, with the `tar` package. Links and devices are refused. */
 export class TarReader {
-  readonly #parser = new Parser({ brotli: false, zstd: false });
-  readonly #pieces: TarPiece[] = [];
+  readonly #parser = new Parser({
+    onwarn: (code, reason) => refuse(code === 'TAR_BAD_ARCHIVE' ? 'is cut off' : `has an invalid header: ${reason}`),
+  });
   #bytes = 0;
+  #contentBytes = 0;
   #members = 0;
   #ended = false;
 
-  constructor() {
-    this.#parser
-      .on('entry', (entry: ReadEntry) => this.#begin(entry))
-      .on('ignoredEntry', (entry: ReadEntry) => this.#begin(entry))
-      .on('meta', () => this.#count())
-      .on('eof', () => (this.#ended = true))
-      .on('warn', (code: string, reason: string) =>
-        refuse(code === 'TAR_BAD_ARCHIVE' ? 'is cut off' : `has an invalid header: ${reason}`),
-      );
-  }
-
   /** @throws TarError */
   read(chunk: Uint8Array): readonly TarPiece[] {
-    // The library would buffer whatever follows the end, and unpack a second layer of gzip past the caller's limit.
+    // The library would buffer whatever follows the end.
     if (this.#ended) return [];
     if (this.#bytes === 0 && chunk[0] === 0x1f) refuse('is compressed twice');
     this.#bytes += chunk.length;
-    this.#parser.write(Buffer.from(chunk.buffer, chunk.byteOffset, chunk.length));
-    return this.#pieces.splice(0);
+    this.#parser.push(chunk);
+    const pieces = this.#parse();
+    if (!this.#ended && this.#bytes - this.#contentBytes > MAX_HEADER_BYTES)
+      refuse(`has more than ${MAX_HEADER_BYTES} bytes beside its files`);
+    return pieces;
   }
 
   /** @throws TarError when the archive ends within a member */
@@ -56,19 +52,37 @@ export class TarReader {
     if (this.#ended) return;
     if (this.#bytes % BLOCK !== 0) refuse('is cut off');
     this.#parser.end();
+    this.#parse();
   }
 
-  #begin(entry: ReadEntry): void {
-    this.#count();
-    if (entry.type === 'Directory') entry.resume();
-    else if (entry.type === 'File' || entry.type === 'OldFile') {
-      this.#pieces.push({ name: entry.path, size: entry.size });
-      entry.on('data', (content) => this.#pieces.push(content));
-    } else refuse('has a member that is neither a file nor a directory');
+  #parse(): TarPiece[] {
+    const pieces: TarPiece[] = [];
+    for (let event = this.#next(); event !== undefined; event = this.#next()) {
+      if (event.type === 'end') this.#ended = true;
+      else if (event.type === 'entry') pieces.push(...this.#begin(event.entry));
+      else if (event.type === 'body') {
+        this.#contentBytes += event.data.length;
+        pieces.push(event.data);
+      }
+    }
+    return pieces;
   }
 
-  #count(): void {
+  /** The library throws for a header after which it cannot go on. */
+  #next(): ReturnType<Parser['next']> {
+    try {
+      return this.#ended ? undefined : this.#parser.next();
+    } catch (error) {
+      if (!(error instanceof Error && 'tarCode' in error)) throw error;
+      return refuse(`has an invalid header: ${error.message}`);
+    }
+  }
+
+  #begin({ type, path, size, ignore }: EntryData): TarFile[] {
     if (++this.#members > MAX_MEMBERS) refuse(`has more than ${MAX_MEMBERS} members`);
+    if (type === 'Directory') return [];
+    if (!ignore && (type === 'File' || type === 'OldFile')) return [{ name: path, size }];
+    return refuse('has a member that is neither a file nor a directory');
   }
 }
 

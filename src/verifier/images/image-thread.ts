@@ -35,7 +35,9 @@ export async function measureOnThread(job: ImageJob, timeoutMs: number, closing:
   try {
     const result = await new Promise<JobResult>((resolve) => {
       worker.on('message', resolve);
-      worker.on('error', (error) => resolve({ kind: 'failed', reason: 'measuring it failed', detail: error.message }));
+      worker.on('error', (error: Error) =>
+        resolve({ kind: 'failed', reason: 'measuring it failed', detail: error.message }),
+      );
       worker.on('exit', () => {
         const late = `not done within ${timeoutMs / 1000} seconds`;
         resolve({ kind: 'failed', reason: closing.aborted ? STOPPING : late });

@@ -55,7 +55,7 @@ export class VerificationThread {
       this.#silent = false;
       turns.add(() => this.#heard(message, responder, sources));
     });
-    this.#worker.on('error', (error) => this.#ended(error));
+    this.#worker.on('error', (error: Error) => this.#ended(error));
     this.#worker.on('exit', () => this.#ended(null));
   }
 

@@ -1,4 +1,4 @@
-import fc from 'fast-check';
+import * as fc from 'fast-check';
 import { expect, it } from 'vitest';
 import { PROBE } from '../../support/model/fleet.js';
 import { type Arguments, play, type Step, type StepName } from '../../support/model/steps.js';

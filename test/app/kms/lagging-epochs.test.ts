@@ -1,4 +1,4 @@
-import fc from 'fast-check';
+import * as fc from 'fast-check';
 import { afterEach, expect, it, onTestFinished, vi } from 'vitest';
 import { rollBackEpoch } from '../../../src/cli/kms/epochs.js';
 import { sealEnv } from '../../../src/client/seal-env.js';

@@ -1,5 +1,5 @@
 import { QuoteVerifier } from '@phala/dcap-qvl';
-import fc from 'fast-check';
+import * as fc from 'fast-check';
 import { expect, test } from 'vitest';
 import type { QuoteCollateral } from '../../../src/attestation/collateral.js';
 import { collateralRequestOf } from '../../../src/attestation/dcap/pck-chain.js';

@@ -1,4 +1,4 @@
-import fc from 'fast-check';
+import * as fc from 'fast-check';
 import { describe, expect, it } from 'vitest';
 import { claim, claims } from '../../../src/attestation/event-log/boundary.js';
 import { parseCcel } from '../../../src/attestation/event-log/ccel.js';

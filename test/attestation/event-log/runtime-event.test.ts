@@ -1,4 +1,4 @@
-import fc from 'fast-check';
+import * as fc from 'fast-check';
 import { describe, expect, it } from 'vitest';
 import { asTdxEvent, eventDigest, eventPreimage } from '../../../src/attestation/event-log/runtime-event.js';
 import { replayRtmr, replayRuntimeEvents } from '../../../src/attestation/event-log/replay.js';

@@ -1,5 +1,5 @@
 import { encode } from 'cborg';
-import fc from 'fast-check';
+import * as fc from 'fast-check';
 import { describe, expect, it } from 'vitest';
 import { parseNsmDocument } from '../../../src/attestation/nitro/document.js';
 import { verifyNsmDocument } from '../../../src/attestation/nitro/verify.js';

@@ -1,5 +1,5 @@
 import { generateKeyPairSync } from 'node:crypto';
-import fc from 'fast-check';
+import * as fc from 'fast-check';
 import { describe, expect, it } from 'vitest';
 import { formatEventLog } from '../../../src/attestation/event-log/tdx-event-json.js';
 import { createAttestationVerifier } from '../../../src/attestation/evidence/attestation-verifier.js';

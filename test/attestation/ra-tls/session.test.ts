@@ -1,7 +1,7 @@
 // A twin differs from a machine in one fact. It holds the machine's TLS key, and answers the challenge of either side.
 import { randomBytes } from 'node:crypto';
 import type { TLSSocket } from 'node:tls';
-import fc from 'fast-check';
+import * as fc from 'fast-check';
 import { describe, expect, it } from 'vitest';
 import { judge } from '../../../src/attestation/appraisal/appraise.js';
 import { ANY_TCB, STRICT_POLICY } from '../../../src/attestation/appraisal/policy.js';

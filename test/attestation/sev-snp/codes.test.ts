@@ -1,4 +1,4 @@
-import fc from 'fast-check';
+import * as fc from 'fast-check';
 import { describe, expect, it } from 'vitest';
 import type { Attestation } from '../../../src/attestation/evidence/attestation.js';
 import { VerifierCache } from '../../../src/attestation/evidence/verifier-cache.js';

@@ -1,4 +1,4 @@
-import fc from 'fast-check';
+import * as fc from 'fast-check';
 import { expect, it } from 'vitest';
 import { GCE_INSTANCE_INFO_OID, gcpProjectOf } from '../../../src/attestation/tpm/gcp-project.js';
 import { sequence } from '../../../src/lib/encoding/der-write.js';

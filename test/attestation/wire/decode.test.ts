@@ -1,6 +1,6 @@
 import { readdirSync } from 'node:fs';
 import { decode as decodeMsgpack, encode as encodeMsgpack } from '@msgpack/msgpack';
-import fc from 'fast-check';
+import * as fc from 'fast-check';
 import { describe, expect, it } from 'vitest';
 import { formatEventLog, parseEventLog } from '../../../src/attestation/event-log/tdx-event-json.js';
 import { asTdxEvent } from '../../../src/attestation/event-log/runtime-event.js';

@@ -1,6 +1,6 @@
 import { writeFileSync } from 'node:fs';
 import { join } from 'node:path';
-import fc from 'fast-check';
+import * as fc from 'fast-check';
 import { expect, it } from 'vitest';
 import { valueWarnings } from '../../../src/cli/env/value-warnings.js';
 import { asDelivered } from '../../../src/cli/dev/containers/environment-file.js';

@@ -7,7 +7,7 @@ import { codeToString } from '@connectrpc/connect/protocol-connect';
 import { findTrailerError } from '@connectrpc/connect/protocol-grpc';
 import { trailerParse } from '@connectrpc/connect/protocol-grpc-web';
 import { encodeEnvelope } from '@connectrpc/connect/protocol';
-import fc from 'fast-check';
+import * as fc from 'fast-check';
 import { createConnection } from 'node:net';
 import { beforeEach, expect, it } from 'vitest';
 import { ErrorDetailSchema } from '../../../gen/dstack/errors/v1/errors_pb.js';

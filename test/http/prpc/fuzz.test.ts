@@ -1,6 +1,6 @@
 import type { DescMessage } from '@bufbuild/protobuf';
 import { create, equals, fromBinary, toBinary } from '@bufbuild/protobuf';
-import fc from 'fast-check';
+import * as fc from 'fast-check';
 import { describe, expect, it } from 'vitest';
 import { GuestAgent } from '../../../gen/dstack/guestagent/v1/guest_agent_pb.js';
 import { GuestApi } from '../../../gen/dstack/guestagent/v1/guest_api_pb.js';

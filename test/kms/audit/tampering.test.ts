@@ -1,4 +1,4 @@
-import fc from 'fast-check';
+import * as fc from 'fast-check';
 import { afterAll, expect, it } from 'vitest';
 import { LogCheck, type LogReport } from '../../../src/kms/audit/verify-log.js';
 import { linesOf, rehashed, textOf } from '../../support/kms/audit-files.js';

@@ -1,5 +1,5 @@
 import { randomBytes } from 'node:crypto';
-import fc from 'fast-check';
+import * as fc from 'fast-check';
 import { expect, it, onTestFinished, vi } from 'vitest';
 import { withLeakMark } from '../../../src/kms/keys/leak-mark.js';
 import { isAhead } from '../../../src/kms/epochs/rollbacks.js';

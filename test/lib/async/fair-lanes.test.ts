@@ -1,5 +1,5 @@
 import { describe, expect, it } from 'vitest';
-import fc from 'fast-check';
+import * as fc from 'fast-check';
 import { FairLanes, NestedLanes } from '../../../src/lib/async/fair-lanes.js';
 
 function filled(items: readonly string[]): FairLanes<string> {

@@ -1,4 +1,4 @@
-import fc from 'fast-check';
+import * as fc from 'fast-check';
 import { expect, it } from 'vitest';
 import { privateSecp256k1 } from '../../../src/lib/crypto/secp256k1-choice.js';
 import { JAVASCRIPT_SECP256K1, type Secp256k1 } from '../../../src/lib/crypto/secp256k1-javascript.js';

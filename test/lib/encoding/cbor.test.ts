@@ -1,5 +1,5 @@
 import { encode } from 'cborg';
-import fc from 'fast-check';
+import * as fc from 'fast-check';
 import { expect, it } from 'vitest';
 import { decodeCbor } from '../../../src/lib/encoding/cbor.js';
 import { hex } from '../../support/bytes.js';

@@ -1,5 +1,5 @@
 import { parseEnv } from 'node:util';
-import fc from 'fast-check';
+import * as fc from 'fast-check';
 import { expect, it } from 'vitest';
 import { parseDotenv } from '../../../src/lib/encoding/dotenv.js';
 

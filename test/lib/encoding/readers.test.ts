@@ -1,5 +1,5 @@
 import { homedir } from 'node:os';
-import fc from 'fast-check';
+import * as fc from 'fast-check';
 import { describe, expect, it } from 'vitest';
 import { readEnum } from '../../../src/lib/encoding/enum.js';
 import { hex, readHex } from '../../../src/lib/encoding/hex.js';

@@ -1,5 +1,5 @@
 import { generateKeyPairSync } from 'node:crypto';
-import fc from 'fast-check';
+import * as fc from 'fast-check';
 import { describe, expect, it } from 'vitest';
 import { P256Key } from '../../../src/lib/crypto/p256.js';
 import { ScaleWriter } from '../../../src/lib/encoding/scale-write.js';

@@ -19,7 +19,7 @@ export function buildLibrary(name: 'vsock-shim' | 'fake-nvml' | 'no-ipv6'): () =
   const folder = mkdtempSync(join(tmpdir(), `${name}-`));
   const shim = join(folder, `${name}.so`);
   beforeAll(() => {
-    const flags = ['-std=c++17', '-O1', '-fPIC', '-shared', '-Wall', '-Wextra', '-Werror'];
+    const flags = ['-std=c++23', '-O1', '-fPIC', '-shared', '-Wall', '-Wextra', '-Werror'];
     execFileSync(process.env['CXX'] ?? 'c++', [...flags, here(`${name}.cc`), '-o', shim, '-ldl'], {
       stdio: 'inherit',
     });

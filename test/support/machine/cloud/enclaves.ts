@@ -33,7 +33,7 @@ const quoted = (word: string): string => `'${word.replaceAll("'", String.raw`'\'
 
 export function compileShim(folder: string): void {
   const source = join(import.meta.dirname, '../../native/vsock-shim.cc');
-  execFileSync('c++', ['-std=c++17', '-fPIC', '-shared', source, '-o', join(folder, 'shim.so'), '-ldl']);
+  execFileSync('c++', ['-std=c++23', '-fPIC', '-shared', source, '-o', join(folder, 'shim.so'), '-ldl']);
 }
 
 /** Each enclave is a container of the laptop without a network. Every vsock connection of it leads to port 3128 there. */

@@ -33,7 +33,7 @@ export async function buildPrograms(): Promise<Programs> {
     if (built >= newest) return programs;
     const began = new Date();
     await rm(marker, { force: true });
-    const flags = ['-std=c++17', '-O1', '-Wall', '-Wextra', '-Werror'];
+    const flags = ['-std=c++23', '-O1', '-Wall', '-Wextra', '-Werror'];
     await run(process.env['CXX'] ?? 'c++', [...flags, join(here, 'mount.cc'), '-o', programs.mount]);
     await run(process.execPath, [
       join(root, 'node_modules', 'typescript', 'bin', 'tsc'),
