@@ -8,7 +8,7 @@ import { setTimeout as delay } from 'node:timers/promises';
 import { fail, kernelLacks, machineParts } from './cache.ts';
 
 const PREFIX = 'dstack-machines-';
-/** Debian's package for each program. */
+/** The package of each program. All but micromamba are Debian's. */
 const NEEDED = {
   debootstrap: 'debootstrap',
   ip: 'iproute2',
@@ -16,6 +16,7 @@ const NEEDED = {
   openssl: 'openssl',
   setpriv: 'util-linux',
   pip3: 'python3-pip',
+  micromamba: 'micromamba',
 };
 const PATH = `${process.env['PATH']}:/usr/sbin:/sbin`;
 

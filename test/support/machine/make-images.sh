@@ -5,7 +5,7 @@
 set -euo pipefail
 folder=$1 debian=$2 node=$3 requirements=$4
 layers=$folder/layers
-mkdir -p "$folder"/{registry,root} "$layers"/{node/usr/local/bin,python/{etc,usr/local/bin,opt/wheels},busybox/{bin,tmp}}
+mkdir -p "$folder"/{registry,root} "$layers"/{node/usr/local/bin,python/{etc,usr,opt/wheels},busybox/{bin,tmp}}
 
 cp "$node" "$layers/node/usr/local/bin/node"
 mkdir -p "$layers/node/home/node"
@@ -14,9 +14,11 @@ tar -C "$layers/node" -xf "$debian/debian.tar" ./etc/passwd ./etc/group
 echo 'node:x:1000:1000::/home/node:/bin/bash' >>"$layers/node/etc/passwd"
 echo 'node:x:1000:' >>"$layers/node/etc/group"
 
-ln -s /usr/bin/python3 "$layers/python/usr/local/bin/python"
-printf '[global]\nno-index = true\nfind-links = /opt/wheels\nbreak-system-packages = true\n' >"$layers/python/etc/pip.conf"
-pip3 download --quiet --dest "$layers/python/opt/wheels" --python-version 3.13 --only-binary :all: --requirement "$requirements"
+# Debian's Python is too old.
+micromamba create -qy --always-copy -p "$layers/python/usr/local" --relocate-prefix /usr/local -c conda-forge python=3.15 pip
+rm -r "$layers/python/usr/local"/{conda-meta,include}
+printf '[global]\nno-index = true\nfind-links = /opt/wheels\n' >"$layers/python/etc/pip.conf"
+pip3 download --quiet --dest "$layers/python/opt/wheels" --python-version 3.15 --only-binary :all: --requirement "$requirements"
 
 cp "$debian/root/usr/bin/busybox" "$layers/busybox/bin/"
 chroot "$layers/busybox" /bin/busybox --install -s /bin
@@ -24,7 +26,6 @@ chmod 1777 "$layers/busybox/tmp"
 
 for name in node python busybox; do tar -C "$layers/$name" -cf "$layers/$name.tar" .; done
 ln "$debian/debian.tar" "$layers/debian.tar"
-ln "$debian/python.tar" "$layers/debian-python.tar"
 
 mount --bind -o ro "$debian/root" "$folder/root"
 mount -t proc proc "$folder/root/proc"
@@ -46,6 +47,6 @@ unshare --net chroot "$folder/root" env -i PATH=/usr/bin:/usr/sbin bash -euc '
   push busybox.tar busybox latest
   push debian.tar debian 13-slim trixie-slim 13 latest
   push debian.tar:node.tar node 24-slim 24-trixie-slim 24-bookworm-slim 24 latest
-  push debian-python.tar:python.tar python 3.13-slim 3.13-slim-trixie 3.13-slim-bookworm 3.13 3-slim latest
+  push debian.tar:python.tar python 3.15-slim 3.15-slim-trixie 3.15-slim-bookworm 3.15 3-slim latest
 '
 rm -r "$layers"

@@ -1,18 +1,11 @@
 #!/bin/bash
 # Makes the root file system of the test machines in <folder>/root: Debian 13 with the engine and the systemd that dstack's
-# images install. On the way it keeps two smaller states as layers for base images. Runs in namespaces of its own.
+# images install. On the way it keeps a smaller state as a layer for base images. Runs in namespaces of its own.
 #   make-root.sh <folder>
 set -euo pipefail
 folder=$1
 root=$folder/root
 export DEBIAN_FRONTEND=noninteractive LC_ALL=C
-
-install_packages() { chroot "$root" apt-get install -qy --no-install-recommends "$@"; }
-keep_layer() {
-  tar -C "$root" --one-file-system --exclude='./dev/*' --exclude='./usr/share/'{doc,info,locale,man}'/*' \
-    --exclude='./var/'{cache/apt,lib/apt/lists}'/*' --exclude=./etc/{hosts,resolv.conf,apt/apt.conf.d/90proxy} \
-    -cf "$folder/$1.tar" .
-}
 
 debootstrap --variant=minbase trixie "$root" "${DEBIAN_MIRROR:-http://deb.debian.org/debian}"
 mount -t proc proc "$root/proc"
@@ -22,13 +15,13 @@ printf '#!/bin/sh\nexit 101\n' >"$root/usr/sbin/policy-rc.d"
 chmod +x "$root/usr/sbin/policy-rc.d"
 echo force-unsafe-io >"$root/etc/dpkg/dpkg.cfg.d/unsafe-io"
 chroot "$root" apt-get update -q
-keep_layer debian
+tar -C "$root" --one-file-system --exclude='./dev/*' --exclude='./usr/share/'{doc,info,locale,man}'/*' \
+  --exclude='./var/'{cache/apt,lib/apt/lists}'/*' --exclude=./etc/{hosts,resolv.conf,apt/apt.conf.d/90proxy} \
+  -cf "$folder/debian.tar" .
 
-install_packages ca-certificates python3 python3-pip python3-venv
-keep_layer python
-
-install_packages systemd dbus docker.io docker-cli docker-buildx docker-compose docker-registry iptables iproute2 \
-  dnsmasq-base skopeo busybox-static curl git jq openssl procps python3-cryptography swtpm xxd
+chroot "$root" apt-get install -qy --no-install-recommends \
+  systemd dbus docker.io docker-cli docker-buildx docker-compose docker-registry iptables iproute2 dnsmasq-base \
+  skopeo busybox-static ca-certificates curl git jq openssl procps python3 python3-cryptography swtpm xxd
 chroot "$root" apt-get clean
 umount "$root/proc"
 : >"$root/etc/resolv.conf"
