@@ -12,7 +12,6 @@ import { type MethodBinding, procedureName } from '../method.js';
 import type { Responder } from '../respond.js';
 import type { StreamBinding } from '../server-stream.js';
 import { UnreadData } from '../unread-data.js';
-import { hasAuthority } from './authority.js';
 import { type CallLimits, ConnectCall } from './connect-call.js';
 import { healthService } from './health.js';
 import { reflectionServices } from './reflection.js';
@@ -75,7 +74,7 @@ export function connectAdapter(options: ConnectOptions): (exchange: Exchange) =>
   return (exchange) => {
     const refuse = (): void => responder.send(exchange, 400, 'text/plain; charset=utf-8', 'Bad Request');
     const found = rules.get(exchange.target.path);
-    if (found === undefined || !hasAuthority(exchange.request)) return refuse();
+    if (found === undefined) return refuse();
     const rpc = new ConnectCall(found.method, exchange, options);
     const request = new AdapterRequest(rpc, found, options);
     request.whenAdmitted(() => {

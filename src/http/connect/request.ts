@@ -3,8 +3,6 @@ import type { IncomingHttpHeaders } from 'node:http';
 import type { DescMethod, Message } from '@bufbuild/protobuf';
 import { Code, ConnectError } from '@connectrpc/connect';
 import type { Compression } from '@connectrpc/connect/protocol';
-import { parseTimeout as parseConnectTimeout } from '@connectrpc/connect/protocol-connect';
-import { parseTimeout as parseGrpcTimeout } from '@connectrpc/connect/protocol-grpc';
 import { invalidArgument, PayloadTooLargeError, ServiceError } from '../../lib/errors/service-error.js';
 import { BodyClaim } from '../body-claim.js';
 import { awaitTurn, isHttp2, noRoom, readBody } from '../body.js';
@@ -26,21 +24,17 @@ export interface MethodRules {
 
 /** A flag byte and a 32-bit length stand before each message, except in unary Connect. */
 const ENVELOPE_BYTES = 5;
-/** A timer of Node that is set for longer fires at once. */
-const LONGEST_TIMER_MS = 2 ** 31 - 1;
-const TIMEOUTS = new Map([
-  ['grpc-timeout', parseGrpcTimeout],
-  ['connect-timeout-ms', parseConnectTimeout],
-]);
+/** A percent-encoded host is valid in a URI (RFC 3986 section 3.2.2), but the WHATWG URL parser refuses most. */
+const PERCENT_ENCODED = /%[0-9a-f]{2}/i;
 
 function headersForAdapter(request: HttpRequest): IncomingHttpHeaders {
-  // The adapter makes a URL of the host, and throws if it cannot. It would allocate an announced length at once.
-  const headers: IncomingHttpHeaders = { host: 'localhost' };
-  for (const name in request.headers) {
-    if (name.startsWith(':') || name === 'host' || name === 'content-length') continue;
-    const { timeoutMs = 0 } = TIMEOUTS.get(name)?.(headerValue(request, name), Infinity) ?? {};
-    if (timeoutMs <= LONGEST_TIMER_MS) headers[name] = request.headers[name];
-  }
+  const headers: IncomingHttpHeaders = {};
+  // The library would allocate an announced length at once.
+  for (const name in request.headers) if (name !== 'content-length') headers[name] = request.headers[name];
+  const host = headerValue(request, ':authority') ?? headerValue(request, 'host') ?? '';
+  // The adapter answers 400 unless the host fits into a URL. Clients on the C core of gRPC (Python, C++, Ruby, PHP) name a
+  // unix socket by its percent-encoded path.
+  headers.host = isHttp2(request) && PERCENT_ENCODED.test(host) ? 'localhost' : host;
   return headers;
 }
 
@@ -99,7 +93,8 @@ export class AdapterRequest extends EventEmitter {
     pipeline.admit(call, method.methodKind === 'bidi_streaming' ? open : read, refuse);
   }
 
-  async *[Symbol.asyncIterator](): AsyncIterator<Uint8Array> {
+  /** The body, which the adapter asks for as it would ask a stream of Node. */
+  async *iterator(): AsyncIterable<Uint8Array> {
     const body = this.#body;
     if (body instanceof ConnectError) throw body;
     try {

@@ -16,7 +16,8 @@ type Fields = Record<string, string>;
  * headers wait for the first message, because no gRPC client retries a call that got headers before its status (gRFC A6).
  */
 export class AdapterResponse extends EventEmitter {
-  headersSent = false;
+  /** With this, the adapter leaves the rest of a refused request alone. `Responder` bounds what is read of it. */
+  readonly shouldKeepAlive = false;
   readonly #rpc: ConnectCall;
   readonly #responder: Responder;
   /** The body of a unary call, which is sent as a whole. It is null for a stream. */
@@ -49,11 +50,10 @@ export class AdapterResponse extends EventEmitter {
 
   /** The adapter ends the call on this error, and prints every other one to the console. */
   get errored(): ConnectError | null {
-    return this.#isClosed ? new ConnectError('the client has gone', Code.Aborted) : null;
+    return this.#isClosed ? new ConnectError('the client has gone', Code.Canceled) : null;
   }
 
   writeHead(status: number, headers: Fields = {}): void {
-    this.headersSent = true;
     this.#status = status;
     this.#headers = headers;
   }
