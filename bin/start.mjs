@@ -1,7 +1,7 @@
 // The installed package runs its bundles. So does a checkout, unless its last build was that of `npm start`, which makes
 // none. A checkout that was never built builds itself first.
 import { existsSync } from 'node:fs';
-import { CANNOT_RUN, goOnInCurrentNode, requireUsableNode } from './current-node.mjs';
+import { CANNOT_RUN } from './required-node.mjs';
 
 const at = (path) => new URL(`../${path}`, import.meta.url);
 
@@ -10,7 +10,6 @@ const at = (path) => new URL(`../${path}`, import.meta.url);
  * @param bundle its name in dist/commands
  */
 export async function start(program, bundle = program) {
-  requireUsableNode();
   const isCheckout = existsSync(at('scripts/setup.mjs'));
   const isBundled = !isCheckout || ['dist/compiled', 'dist/commands'].every((path) => existsSync(at(path)));
   const entry = at(isBundled ? `dist/commands/${bundle}` : `dist/src/bin/${program}`);
@@ -24,8 +23,7 @@ export async function start(program, bundle = program) {
   if (!built) {
     await (await import('../scripts/setup/packages.mjs')).installPackages();
     await import('../scripts/install-native.mjs');
+    await (await import('../scripts/setup/compile.mjs')).compileServices();
   }
-  await goOnInCurrentNode();
-  if (!built) await (await import('../scripts/setup/compile.mjs')).compileServices();
   await import(entry.href);
 }

@@ -4,12 +4,8 @@
 import { createHash } from 'node:crypto';
 import { readFileSync, writeFileSync } from 'node:fs';
 import { join } from 'node:path';
-import { goOnInCurrentNode } from '../bin/current-node.mjs';
+import { bundleForBrowsers } from './bundle-verifier.mjs';
 import { root } from './native-compile.mjs';
-
-// The bundler needs a current one.
-await goOnInCurrentNode();
-const { bundleForBrowsers } = await import('./bundle-verifier.mjs');
 
 const folder = process.argv[2] ?? join(root, 'dist/verifier-page');
 const source = (name) => join(root, 'web/verifier', name);

@@ -4,15 +4,11 @@
 import { readFileSync, rmSync, writeFileSync } from 'node:fs';
 import { builtinModules } from 'node:module';
 import { basename, join, relative } from 'node:path';
-import { goOnInCurrentNode } from '../bin/current-node.mjs';
+import { rolldown } from 'rolldown';
 import { root } from './native-compile.mjs';
 import { writeSbom } from './sbom.mjs';
 import { licensesOf } from './third-party-licenses.mjs';
 import { THREADS } from './threads.mjs';
-
-// The bundler needs a current one.
-await goOnInCurrentNode();
-const { rolldown } = await import('rolldown');
 
 const folder = process.argv[2] ?? join(root, 'dist/commands');
 
@@ -32,9 +28,9 @@ const lazyHttp = {
 
 /**
  * The first statement of `dstack`. Chunks name each other exactly, thousands of times, and Node would ask the disk
- * about each of these imports. Node 20 has no such hook.
+ * about each of these imports.
  */
-const DIRECT_IMPORTS = `((folder) => process.getBuiltinModule('node:module').registerHooks?.({
+const DIRECT_IMPORTS = `((folder) => process.getBuiltinModule('node:module').registerHooks({
   resolve: (name, context, next) =>
     /^[.][/][\\w.-]+[.]js$/.test(name) && context.parentURL?.startsWith(folder)
       ? { url: folder + name.slice(2), format: 'module', shortCircuit: true }

@@ -8,13 +8,9 @@ import { chmodSync, mkdirSync, mkdtempSync, readdirSync, readFileSync, rmSync, w
 import { tmpdir } from 'node:os';
 import { join, resolve } from 'node:path';
 import { parseArgs } from 'node:util';
-import { goOnInCurrentNode } from '../bin/current-node.mjs';
+import { writeInstalledFolder } from './installed-folder.mjs';
 import { root } from './native-compile.mjs';
 import { writeSbom } from './sbom.mjs';
-
-// The bundler needs a current one.
-await goOnInCurrentNode();
-const { writeInstalledFolder } = await import('./installed-folder.mjs');
 
 const GCC_RUNTIME = 'GPL-3.0-or-later WITH GCC-exception-3.1';
 /** The libraries that Node is linked against, with their licences: the whole of a base made here. */

@@ -3,6 +3,7 @@
 import { spawnSync } from 'node:child_process';
 import { readdirSync } from 'node:fs';
 import { basename, join } from 'node:path';
+import { sampleOf } from '../test/support/sample.ts';
 import { build, root } from './setup.mjs';
 
 const [name, ...options] = process.argv.slice(2);
@@ -14,8 +15,6 @@ else {
 
 /** Runs each target in its own process, so that memory is measured separately. */
 async function fuzzAll() {
-  // Only the current Node, which the build has switched to, reads TypeScript.
-  const { sampleOf } = await import('../test/support/sample.ts');
   const decoders = readdirSync(join(root, 'fuzz/targets')).map((file) => basename(file, '.ts'));
   const targets = [...sampleOf('decoders', decoders, 8), ...sampleOf('listeners', ['http1', 'http2'], 1)];
   const run = join(root, 'dist/fuzz/run.js');

@@ -3,12 +3,8 @@
 // The public entries reach that reader, and no way to import the package works everywhere: Node cannot load its ES modules,
 // and its main file is UMD, whose imports the bundlers of applications cannot follow.
 import { join } from 'node:path';
-import { goOnInCurrentNode } from '../bin/current-node.mjs';
+import { rolldown } from 'rolldown';
 import { root } from './native-compile.mjs';
-
-// The bundler needs a current one.
-await goOnInCurrentNode();
-const { rolldown } = await import('rolldown');
 
 const READER = 'src/lib/encoding/json';
 const input = join(root, `${READER}.ts`);

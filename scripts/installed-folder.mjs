@@ -1,4 +1,4 @@
-// A folder with a program of src/bin and all it needs, a current Node included, to be copied into an image as it is.
+// A folder with a program of src/bin and all it needs, the pinned Node included, to be copied into an image as it is.
 // The same sources give the same bytes, whoever builds them, where and when.
 import { execFileSync, spawnSync } from 'node:child_process';
 import {

@@ -30,7 +30,6 @@ const SOURCES = [
   'proto/grpc',
   'scripts/build-native.mjs',
   'scripts/install-native.mjs',
-  'scripts/install-node.mjs',
   'scripts/native-compile.mjs',
   'sdk/python',
   'sdk/rust',

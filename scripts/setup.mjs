@@ -2,7 +2,6 @@
 import { spawnSync } from 'node:child_process';
 import { dirname } from 'node:path';
 import { fileURLToPath } from 'node:url';
-import { goOnInCurrentNode, requireUsableNode } from '../bin/current-node.mjs';
 import { compileAll } from './setup/compile.mjs';
 import { installPackages, TEST_TOOLS } from './setup/packages.mjs';
 
@@ -26,10 +25,7 @@ export function run(command, args, env = {}) {
 
 /** Installs the tools of the suites and compiles everything, unless that is done. The native addon needs a C++ compiler. */
 export async function build() {
-  requireUsableNode();
   await installPackages(TEST_TOOLS);
-  // Before the switch, which uses the addon.
   run(process.execPath, ['scripts/build-native.mjs']);
-  await goOnInCurrentNode();
   await compileAll();
 }

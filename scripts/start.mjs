@@ -1,7 +1,8 @@
 // `npm start`: installs packages and compiles what is not up to date, then runs `dstack dev`.
-import { goOnInCurrentNode, requireUsableNode } from '../bin/current-node.mjs';
-import { compileServices } from './setup/compile.mjs';
-import { installPackages } from './setup/packages.mjs';
+import '../bin/required-node.mjs';
+
+const { compileServices } = await import('./setup/compile.mjs');
+const { installPackages } = await import('./setup/packages.mjs');
 
 /** npm takes options that are not behind `--` for its own, and passes on only that they were there. */
 function optionsTakenByNpm() {
@@ -27,10 +28,8 @@ function fail(message) {
   process.exit(2);
 }
 
-requireUsableNode();
 const options = optionsTakenByNpm();
 await installPackages();
-await goOnInCurrentNode();
 await compileServices();
 // npm has moved to the top of the clone, but the user's paths start where the command was typed.
 if (process.env.npm_lifecycle_event === 'start' && process.env.INIT_CWD) {

@@ -25,7 +25,6 @@ export const SUITES: Readonly<Record<string, Suite>> = {
   vault: { command: vitest('--mode', 'vault') },
   install: { command: ['node', 'scripts/test-install.ts'] },
   'first-start': { command: ['node', 'scripts/test-first-start.ts'] },
-  nodes: { command: ['node', 'scripts/test-nodes.mjs'] },
   awkward: { command: ['bash', 'scripts/test-awkward.sh'], needsSdk: true },
   cloud: { command: ['node', 'scripts/test-cloud.ts'], needsSdk: true },
   cluster: { command: ['node', 'scripts/test-cluster.ts'], needsSdk: true },

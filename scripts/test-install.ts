@@ -28,10 +28,6 @@ const env = {
   npm_config_prefer_offline: 'true',
 };
 
-/** Beginnings of commands that run on another Node than the machine's. */
-const ON_CURRENT = `env PATH="${home}/clone/node_modules/node-linux-${process.arch}/bin:$PATH"`;
-const ON_OLD = `env PATH="${home}/old/node_modules/.bin:$PATH"`;
-
 const CLIENT = `
 import { createClient } from '@connectrpc/connect';
 import { createConnectTransport } from '@connectrpc/connect-node';
@@ -49,7 +45,7 @@ console.log(typeof DstackKms, typeof verifyEvidence);
 
 after(() => rmSync(home, { recursive: true, force: true }));
 execFileSync('git', ['clone', '--quiet', '--depth=1', `file://${root}`, join(home, 'clone')]);
-for (const folder of ['bin', 'tarball', 'global', 'git', 'old']) mkdirSync(join(home, folder));
+for (const folder of ['bin', 'tarball', 'global', 'git']) mkdirSync(join(home, folder));
 const crossCompiler = `${process.arch === 'x64' ? 'aarch64' : 'x86_64'}-linux-gnu-g++`;
 writeFileSync(join(home, 'bin', crossCompiler), '#!/bin/sh\nexit 127\n', { mode: 0o755 });
 if ('uid' in user) execFileSync('chown', ['-R', `${NOBODY}:${NOBODY}`, home]);
@@ -102,7 +98,7 @@ function tryClients(folder: string, key: string): void {
     folder,
     `PATH=~/clone/node_modules/.bin:$PATH
     buf generate node_modules/dstack-node/proto --template '${JSON.stringify(template)}'
-    tsc client.ts --strict --module nodenext --target es2023 --typeRoots ~/clone/node_modules/@types --types node`,
+    tsc client.ts --strict --module nodenext --target es2025 --typeRoots ~/clone/node_modules/@types --types node`,
   );
   assert.deepEqual(sh(folder, 'node client.js').split('\n'), [key, key, 'function function']);
 }
@@ -114,7 +110,7 @@ void test('npm pack in a fresh clone', () => {
     `package/prebuilds/linux-${process.arch}/dstack_native.node`,
   );
   // The other tests use these.
-  sh('clone', 'npm run tools -- node proto');
+  sh('clone', 'npm run tools -- proto');
   assert.equal(sh('clone', 'git status --porcelain'), '');
 });
 
@@ -129,12 +125,12 @@ for (const [folder, source] of sampleOf('installations', Object.entries(SOURCES)
   });
 }
 
-void test('globally, on a current Node', async (context) => {
-  sh('global', `${ON_CURRENT} npm install --global --prefix ~/.local ${tarball}`);
+void test('globally', async (context) => {
+  sh('global', `npm install --global --prefix ~/.local ${tarball}`);
   const megabytes = Number.parseInt(sh('global', 'du --summarize --block-size=1MB ~/.local'), 10);
   context.diagnostic(`the installation takes ${megabytes} MB`);
   assert.ok(megabytes <= MOST_MEGABYTES, `the installation takes ${megabytes} MB`);
-  await tryOut('global', `${ON_CURRENT} ~/.local/bin/dstack`, (folder, key) => {
+  await tryOut('global', '~/.local/bin/dstack', (folder, key) => {
     sh(
       folder,
       'npm init --yes; npm install "$(npm pack --silent ~/.local/lib/node_modules/dstack-node/sdk/typescript)"',
@@ -143,26 +139,6 @@ void test('globally, on a current Node', async (context) => {
       .then((key) => console.log(Buffer.from(key).toString('hex')))`;
     assert.equal(sh(folder, `node -e "${program}"`), key);
   });
-});
-
-void test('globally, on Node 18 with the npm of Debian 12', async () => {
-  sh('old', `echo {} > package.json; npm install node-linux-${process.arch}@18.20.8 npm@9.2.0`);
-  sh('old', `${ON_OLD} npm install --global --prefix ~/old/prefix ${tarball}`);
-  await tryOut('old', `${ON_OLD} prefix/bin/dstack`);
-});
-
-void test('after a switch to Node 18, the command that the error names mends the installation', () => {
-  const version18 = `${ON_OLD} ~/.local/bin/dstack --version 2>&1`;
-  const [, remedy] = /is too old: .*`(.*)`$/.exec(sh('global', `! ${version18}`)) ?? assert.fail('no remedy');
-  sh('global', `${ON_OLD} ${remedy}`);
-  assert.match(sh('global', version18), /^\S+ \(git:\w+\)$/);
-});
-
-void test('the same command replaces an added Node that is damaged', () => {
-  const version18 = `${ON_OLD} ~/.local/bin/dstack --version 2>&1`;
-  sh('global', 'truncate --size 0 ~/.local/lib/node_modules/dstack-node/build/node-*/bin/node');
-  sh('global', `${ON_OLD} node ~/.local/lib/node_modules/dstack-node/scripts/install-node.mjs`);
-  assert.match(sh('global', version18), /^\S+ \(git:\w+\)$/);
 });
 
 if (isSampled('packing a used clone', 4))

@@ -2,8 +2,11 @@
 // `npm test [-- <suite> [<its arguments>]]`: installs packages, builds, and runs that suite, or else the quick one.
 // Any other argument is a text in the paths of the quick and slow tests to run.
 import { spawnSync } from 'node:child_process';
-import { build, root } from './setup.mjs';
-import { compileSdk } from './setup/compile.mjs';
+import '../bin/required-node.mjs';
+
+const { build, root } = await import('./setup.mjs');
+const { compileSdk } = await import('./setup/compile.mjs');
+const { SUITES, vitest } = await import('./suites.ts');
 
 /** @param {readonly string[]} command */
 function runOrExit([program = '', ...args]) {
@@ -12,8 +15,6 @@ function runOrExit([program = '', ...args]) {
 }
 
 await build();
-// The build has switched to a Node that reads TypeScript.
-const { SUITES, vitest } = await import('./suites.ts');
 const [name = 'quick', ...rest] = process.argv.slice(2);
 const suite = Object.hasOwn(SUITES, name) ? SUITES[name] : undefined;
 if (suite?.needsSdk) await compileSdk();

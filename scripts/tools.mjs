@@ -1,8 +1,9 @@
 // @ts-check
 // `npm run tools [-- <folder of tools/> …]`: installs these tools, or all, unless they are there.
 import { readdirSync } from 'node:fs';
-import { requireUsableNode } from '../bin/current-node.mjs';
-import { installPackages } from './setup/packages.mjs';
+import '../bin/required-node.mjs';
+
+const { installPackages } = await import('./setup/packages.mjs');
 
 const known = readdirSync(new URL('../tools', import.meta.url)).filter((name) => !name.startsWith('.'));
 const asked = process.argv.slice(2);
@@ -10,5 +11,4 @@ if (!asked.every((name) => known.includes(name))) {
   console.error(`usage: npm run tools -- [${known.join('|')}] …`);
   process.exit(2);
 }
-requireUsableNode();
 await installPackages(asked.length > 0 ? asked : known);

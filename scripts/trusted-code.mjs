@@ -7,14 +7,10 @@ import { mkdtempSync, readFileSync, rmSync, writeFileSync } from 'node:fs';
 import { tmpdir } from 'node:os';
 import { join, relative } from 'node:path';
 import { parseArgs } from 'node:util';
-import { goOnInCurrentNode } from '../bin/current-node.mjs';
+import { BUILDS, bundleBuild } from './builds.mjs';
 import { root } from './native-compile.mjs';
+import { withReadingList } from './reading-list.ts';
 import { lockedPackages } from './sbom.mjs';
-
-// The bundler needs a current one.
-await goOnInCurrentNode();
-const { BUILDS, bundleBuild } = await import('./builds.mjs');
-const { withReadingList } = await import('./reading-list.ts');
 
 const { values } = parseArgs({ options: { json: { type: 'boolean' }, write: { type: 'boolean' } } });
 

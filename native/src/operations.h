@@ -61,8 +61,8 @@ Napi::Value TrimHeap(const Napi::CallbackInfo& info);
 // exitAfter({status, delayMs}): undefined
 Napi::Value ExitAfter(const Napi::CallbackInfo& info);
 
-// execute({path, argv}): replaces this process by another program; returns only to throw. Node has this from version
-// 22.15 on.
+// execute({path, argv}): replaces this process by another program; returns only to throw. Unlike Node's own call,
+// it keeps the sockets of a service manager.
 Napi::Value Execute(const Napi::CallbackInfo& info);
 
 }  // namespace dstack

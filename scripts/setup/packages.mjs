@@ -2,7 +2,7 @@
 // Installs the packages of the services, and those workspaces of tools/ that a command needs (docs/design/dependencies.md).
 import { existsSync, mkdirSync, readFileSync, rmSync, statSync, writeFileSync } from 'node:fs';
 import { delimiter, dirname, join } from 'node:path';
-import { currentNode } from '../../bin/current-node.mjs';
+import { IS_PINNED_NODE } from '../../bin/required-node.mjs';
 import { root } from '../native-compile.mjs';
 import { exclusively, step } from './step.mjs';
 
@@ -59,14 +59,13 @@ function npm(title, command, workspaces) {
   return step(title, [['npm', ...command, ...chosen, ...whole, '--no-audit', '--no-fund', '--loglevel=error']], {
     // Read by install-native.mjs and prepare.mjs.
     DSTACK_NODE_ADDON: 'later',
-    PATH: [dirname(currentNode() ?? process.execPath), process.env['PATH']].join(delimiter),
+    PATH: [dirname(process.execPath), process.env['PATH']].join(delimiter),
   });
 }
 
-/** @param {readonly string[]} tools folders of tools/. The pinned Node is added where the machine's own is too old. */
+/** @param {readonly string[]} tools folders of tools/. The pinned Node stays if this process runs on it. */
 export async function installPackages(tools = []) {
-  const needsNode = currentNode()?.startsWith(MODULES) ?? true;
-  const names = [...new Set([...(needsNode ? ['node'] : []), ...tools])];
+  const names = [...new Set([...(IS_PINNED_NODE ? ['node'] : []), ...tools])];
   const workspaces = names.map((name) => `tools/${name}`);
   if (isSound() && areInstalled(workspaces)) return;
   await exclusively(async () => {
@@ -74,7 +73,7 @@ export async function installPackages(tools = []) {
     mkdirSync(dirname(UNFINISHED), { recursive: true });
     writeFileSync(UNFINISHED, '');
     if (fromScratch) await npm('installing packages', ['ci'], workspaces);
-    // Unlike `npm ci`, this leaves a running system its packages. It also adds those that npm skipped on an old Node.
+    // Unlike `npm ci`, this leaves a running system its packages.
     if (!areInstalled(workspaces)) await npm('installing tools', ['install', '--no-save'], workspaces);
     rmSync(UNFINISHED);
   });

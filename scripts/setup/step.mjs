@@ -1,5 +1,5 @@
 // @ts-check
-// Runs the programs of a set-up step, and shows that they are at work. Nothing here may need more than Node 18.
+// Runs the programs of a set-up step, and shows that they are at work.
 import { spawn } from 'node:child_process';
 import { createHash } from 'node:crypto';
 import { once } from 'node:events';
@@ -76,8 +76,7 @@ export async function step(title, commands, env = {}) {
  */
 export async function exclusively(work) {
   if (process.platform !== 'linux') return work();
-  // Versions of Node pad a shorter name differently.
-  const name = `\0dstack-setup-${createHash('sha512').update(root).digest('hex')}`.slice(0, 108);
+  const name = `\0dstack-setup-${createHash('sha256').update(root).digest('hex')}`;
   const lock = createServer((socket) => socket.destroy());
   const isTaken = () =>
     once(lock.listen(name), 'listening').then(

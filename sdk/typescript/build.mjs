@@ -5,10 +5,6 @@ import { rmSync, writeFileSync } from 'node:fs';
 import { createRequire } from 'node:module';
 import { dirname, join } from 'node:path';
 import { fileURLToPath } from 'node:url';
-import { goOnInCurrentNode } from '../../bin/current-node.mjs';
-
-// The bundler needs a newer Node than npm may run this with.
-await goOnInCurrentNode();
 
 const withVerifier = !process.argv.includes('--client');
 const here = dirname(fileURLToPath(import.meta.url));

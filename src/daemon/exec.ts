@@ -32,13 +32,13 @@ export function replaceProcess(path: string, argv: readonly string[], variables:
   const native = addon();
   for (const [name, value] of variables) process.env[name] = value;
   try {
-    // Node's own call is second choice: it aborts when execve fails, and closes the sockets of a service manager.
+    // Node's own call is second choice: it closes the sockets of a service manager.
     native?.execute({ path, argv: Buffer.from([...argv, ''].join('\0')) });
     process.execve?.(path, argv, { ...process.env });
   } catch (error) {
     throw new ExecError('PROGRAM_NOT_EXECUTABLE', `cannot start ${path} or its interpreter: ${messageChain(error)}`);
   }
-  throw new ExecError('PROGRAM_NOT_EXECUTABLE', `starting ${path} needs Node.js 24 or the native addon`);
+  throw new ExecError('PROGRAM_NOT_EXECUTABLE', `cannot start ${path}: this system has no execve`);
 }
 
 function addon(): ReturnType<typeof loadNative> | null {

@@ -1,10 +1,10 @@
-import { execFile, spawnSync } from 'node:child_process';
+import { execFile } from 'node:child_process';
 import { createHash } from 'node:crypto';
 import { copyFile, mkdtemp, readFile, rm, writeFile } from 'node:fs/promises';
 import { tmpdir } from 'node:os';
-import { delimiter, join } from 'node:path';
+import { join } from 'node:path';
 import { promisify } from 'node:util';
-import { afterAll, beforeAll, describe, expect, test } from 'vitest';
+import { afterAll, beforeAll, expect, test } from 'vitest';
 import { COMPOSE_HASH, writeMachineWithGpus } from '../support/attestation/gpu-machine.js';
 import { NOW as QUOTED_AT, root as quoteRoot } from '../support/attestation/mini-platform.js';
 import { nvidiaRecording } from '../support/attestation/nvidia-services.js';
@@ -15,20 +15,12 @@ import { IMAGE, NOW } from '../support/development-kms.js';
 import { installPacked, root } from '../support/packed-package.js';
 import { call } from '../support/running-agent.js';
 import { hex } from '../support/vectors.js';
-import { sampleOf } from '../support/sample.js';
 import { OTHER_DEMANDS } from '../support/verifier/one-check.js';
 import { MACHINE_KINDS } from '../../src/cli/dev/platforms.js';
 
 // The library as another project installs it: from the packed package, in an otherwise empty folder.
 
 const run = promisify(execFile);
-
-/** This Node, and any older one of the machine. */
-const nodes = new Map([[process.version, process.execPath]]);
-for (const place of (process.env['PATH'] ?? '').split(delimiter).filter((entry) => !entry.includes('node_modules'))) {
-  const { status, stdout } = spawnSync(join(place, 'node'), ['--version'], { encoding: 'utf8' });
-  if (status === 0 && Number.parseInt(stdout.slice(1), 10) >= 20) nodes.set(stdout.trim(), join(place, 'node'));
-}
 
 const QUOTE_ROOTS = `roots: [Uint8Array.of(${quoteRoot.der.join()})]`;
 
@@ -91,50 +83,49 @@ async function startApplication(): Promise<(code: string) => string> {
       .replace('at: new Date(),', `$& ${simulated},`);
 }
 
-describe.each(sampleOf('verify library', [...nodes], 1))('on Node %s', (version, node) => {
-  /** Runs an example at the time its evidence is from. */
-  async function example(index: number, at: number): Promise<string> {
-    const program = join(folder, `example-${index}.mjs`);
-    await writeFile(program, (examples[index] ?? '').replace('new Date()', `new Date(${at * 1000})`));
-    return (await run(node, [program], { cwd: folder })).stdout;
-  }
+/** Runs an example at the time its evidence is from. */
+async function example(index: number, at: number): Promise<string> {
+  const program = join(folder, `example-${index}.mjs`);
+  await writeFile(program, (examples[index] ?? '').replace('new Date()', `new Date(${at * 1000})`));
+  return (await run(process.execPath, [program], { cwd: folder })).stdout;
+}
 
-  async function output(code: string): Promise<string> {
-    await writeFile(join(folder, 'application.mjs'), code);
-    return (await run(node, ['application.mjs'], { cwd: folder })).stdout;
-  }
+async function output(code: string): Promise<string> {
+  await writeFile(join(folder, 'application.mjs'), code);
+  return (await run(process.execPath, ['application.mjs'], { cwd: folder })).stdout;
+}
 
-  test('the first example of the page gives the TLS key of an application, and throws for another', async () => {
-    const code = (await startApplication())(examples[0] ?? '');
-    expect(await output(code)).toMatch(/^SIMULATED, application and operating system as expected sha256\/\/\S{44}\n$/);
-    await writeFile(join(folder, 'expect.json'), JSON.stringify({ version: 1, composeHashes: ['00'.repeat(32)] }));
-    await expect(output(code)).rejects.toThrow('COMPOSE_HASH_MISMATCH');
-  }, 60_000);
+test('the first example of the page gives the TLS key of an application, and throws for another', async () => {
+  const code = (await startApplication())(examples[0] ?? '');
+  expect(await output(code)).toMatch(/^SIMULATED, application and operating system as expected sha256\/\/\S{44}\n$/);
+  await writeFile(join(folder, 'expect.json'), JSON.stringify({ version: 1, composeHashes: ['00'.repeat(32)] }));
+  await expect(output(code)).rejects.toThrow('COMPOSE_HASH_MISMATCH');
+}, 60_000);
 
-  test('the second one judges a saved response, and prints its rows', async () => {
-    const [first, ...rows] = (await output((await startApplication())(examples[1] ?? ''))).split('\n');
-    expect(first).toBe('true SIMULATED, application and operating system as expected, connection not checked');
-    expect(rows).toContain('passed challenge the evidence was made for this question');
-  }, 60_000);
+test('the second one judges a saved response, and prints its rows', async () => {
+  const [first, ...rows] = (await output((await startApplication())(examples[1] ?? ''))).split('\n');
+  expect(first).toBe('true SIMULATED, application and operating system as expected, connection not checked');
+  expect(rows).toContain('passed challenge the evidence was made for this question');
+}, 60_000);
 
-  test('the third one judges a GPU, and throws while collateral is missing', async () => {
-    await expect(example(2, sampleGpu.at)).rejects.toThrow('3 of the answers that NVIDIA publishes');
-  });
+test('the third one judges a GPU, and throws while collateral is missing', async () => {
+  await expect(example(2, sampleGpu.at)).rejects.toThrow('3 of the answers that NVIDIA publishes');
+});
 
-  test('the fourth one judges a machine with its GPUs', async () => {
-    expect(await example(3, NOW)).toBe('GH100 on expected-code\n'.repeat(2));
-  });
+test('the fourth one judges a machine with its GPUs', async () => {
+  expect(await example(3, NOW)).toBe('GH100 on expected-code\n'.repeat(2));
+});
 
-  test('it needs no native code, child process, thread, file or socket', async () => {
-    const program = join(folder, 'alone.mjs');
-    const text = (name: string): string => JSON.stringify(name);
-    const [quote, collateral] = await Promise.all([
-      readFile(join(folder, 'quote.bin'), 'base64'),
-      readFile(join(folder, 'quote-collateral.json'), 'utf8'),
-    ]);
-    await writeFile(
-      program,
-      `import { createHook } from 'node:async_hooks';
+test('it needs no native code, child process, thread, file or socket', async () => {
+  const program = join(folder, 'alone.mjs');
+  const text = (name: string): string => JSON.stringify(name);
+  const [quote, collateral] = await Promise.all([
+    readFile(join(folder, 'quote.bin'), 'base64'),
+    readFile(join(folder, 'quote-collateral.json'), 'utf8'),
+  ]);
+  await writeFile(
+    program,
+    `import { createHook } from 'node:async_hooks';
       const kinds = new Set();
       const hook = createHook({ init: (id, kind) => kinds.add(kind) }).enable();
       const { recordedSources, verifyEvidence } = await import('dstack-node/verify');
@@ -143,12 +134,10 @@ describe.each(sampleOf('verify library', [...nodes], 1))('on Node %s', (version,
       const { accepted } = await verifyEvidence(evidence, { at: new Date(${QUOTED_AT * 1000}), sources, ${QUOTE_ROOTS}, accept: ${JSON.stringify(OTHER_DEMANDS)} });
       hook.disable();
       console.log(accepted, [...kinds].filter((kind) => /TCP|UDP|PIPE|ADDRINFO|TLS|HTTP/.test(kind)));`,
-    );
-    // With this flag Node refuses addons, processes, threads and writing files.
-    const permission = Number.parseInt(version.slice(1), 10) >= 24 ? '--permission' : '--experimental-permission';
-    const { stdout } = await run(node, [permission, '--allow-fs-read=*', program], { cwd: folder });
-    expect(stdout).toBe('true []\n');
-  });
+  );
+  // With this flag Node refuses addons, processes, threads and writing files.
+  const { stdout } = await run(process.execPath, ['--permission', '--allow-fs-read=*', program], { cwd: folder });
+  expect(stdout).toBe('true []\n');
 });
 
 test.each([

@@ -20,7 +20,7 @@ const containers = (): Promise<string> => laptop.run("docker ps --all --format '
 const WEB = `name: shop
 services:
   web:
-    image: node:24-slim
+    image: node:26-slim
     init: true
     user: '65534'
     command: [sh, -c, 'echo "web has started"; exec sleep infinity']

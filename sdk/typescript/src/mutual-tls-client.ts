@@ -119,7 +119,7 @@ const misplaced = (): Error =>
 
 /** Its pool has connections to these peers only. */
 function agentOf(connectToPeer: Connect): Agent {
-  // Node 24 reuses no connection for a request that has a checkServerIdentity, unless the agent has one too.
+  // Node reuses no connection for a request that has a checkServerIdentity, unless the agent has one too.
   const agent = new Agent({ keepAlive: true, timeout: IDLE_MS, checkServerIdentity: misplaced });
   const keepSocketAlive = agent.keepSocketAlive.bind(agent);
   agent.keepSocketAlive = (socket) => !connectionOf(socket)?.isRetired && keepSocketAlive(socket);

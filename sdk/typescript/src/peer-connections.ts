@@ -17,8 +17,6 @@ const RETIRED_AFTER = { client: 1 / 2, server: 3 / 4 } as const;
 /** By so much the peer's clock may be ahead when it cuts a connection: milliseconds, and a part of the connection's time. */
 const SKEW = { ms: 5_000, part: 1 / 10 };
 const FLUSH_MS = 5;
-const LINGER_MS = 1_000;
-const IS_NODE_18 = Number.parseInt(process.versions.node, 10) < 20;
 
 /** A property and no WeakMap, since HTTP/2 shows handlers only a proxy of the socket. */
 const CONNECTION = Symbol('dstack connection');
@@ -90,7 +88,6 @@ export class PeerConnections {
         () => false,
         () => isExpiring(socket),
       );
-    if (side === 'server' && IS_NODE_18) process.nextTick(() => lingerWhenClosed(session()));
     const retirement = at(now + (end - now) * RETIRED_AFTER[side], () => connection.retire());
     const expiry = at(end, () => cut(socket, 'one of its certificates has expired', true));
     this.#open.set(socket, { side, peer });
@@ -132,14 +129,4 @@ function closeSession(session: Http2Session | undefined): void {
   // connect-node stops listening to a closed session, whose error would then end the process. Each call gets it too.
   session.on('error', ignore);
   session.close();
-}
-
-/** Node 18 destroys a closed session before it has sent the last answers, so each retirement would fail some calls. */
-function lingerWhenClosed(session: Http2Session | undefined): void {
-  if (session === undefined) return;
-  const destroy = session.destroy.bind(session);
-  session.destroy = (error, code) => {
-    if (session.closed && !error) setTimeout(destroy, LINGER_MS, error, code).unref();
-    else destroy(error, code);
-  };
 }

@@ -11,13 +11,12 @@ const isCheckout = import.meta.url.endsWith('/dist/src/cli/dev/quick-loading.js'
 const cacheFolder = (): string =>
   process.env['NODE_COMPILE_CACHE'] || join(process.env['XDG_CACHE_HOME'] || join(homedir(), '.cache'), 'dstack-dev');
 
-/** Does nothing on Node 20, which has neither function. */
 export function loadQuickly(): void {
-  module.enableCompileCache?.(cacheFolder());
+  module.enableCompileCache(cacheFolder());
   if (!isCheckout) return;
   const compiled = new URL('../../../', import.meta.url).href;
   // Our files name each other exactly, and all are ES modules. Node would ask the disk about each import.
-  module.registerHooks?.({
+  module.registerHooks({
     resolve: (specifier, context, next) =>
       specifier.startsWith('.') && specifier.endsWith('.js') && context.parentURL?.startsWith(compiled)
         ? { url: new URL(specifier, context.parentURL).href, format: 'module', shortCircuit: true }

@@ -55,7 +55,7 @@ export class UserCommand {
   }
 }
 
-/** A controlling terminal. This process has none if bin/current-node.mjs has started it as a child. */
+/** True if this process has a controlling terminal. */
 function hasTerminal(): boolean {
   try {
     closeSync(openSync('/dev/tty', 'r'));

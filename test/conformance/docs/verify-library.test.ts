@@ -1,9 +1,9 @@
-import { execFile, spawnSync } from 'node:child_process';
+import { execFile } from 'node:child_process';
 import { copyFile, mkdtemp, readFile, rm, writeFile } from 'node:fs/promises';
 import { tmpdir } from 'node:os';
-import { delimiter, join } from 'node:path';
+import { join } from 'node:path';
 import { promisify } from 'node:util';
-import { afterAll, beforeAll, describe, expect, test } from 'vitest';
+import { afterAll, beforeAll, expect, test } from 'vitest';
 import { h100 } from '../../support/attestation/gpu-vectors.js';
 import { nvidiaRecording } from '../../support/attestation/nvidia-services.js';
 import { capturePath } from '../../support/conformance.js';
@@ -16,13 +16,6 @@ const FILES = {
   'quote.bin': 'tdx/v4-uptodate.quote',
   'collateral.json': 'tdx/v4-uptodate.collateral.json',
 };
-
-/** This Node, and any older one of the machine. */
-const nodes = new Map([[process.version, process.execPath]]);
-for (const place of (process.env['PATH'] ?? '').split(delimiter).filter((entry) => !entry.includes('node_modules'))) {
-  const { status, stdout } = spawnSync(join(place, 'node'), ['--version'], { encoding: 'utf8' });
-  if (status === 0 && Number.parseInt(stdout.slice(1), 10) >= 20) nodes.set(stdout.trim(), join(place, 'node'));
-}
 
 /** A program for a quote alone. The first examples of the page need a live machine. */
 const OF_QUOTE = `import { readFile } from 'node:fs/promises';
@@ -50,25 +43,23 @@ beforeAll(async () => {
 
 afterAll(() => rm(folder, { recursive: true, force: true }));
 
-describe.each([...nodes])('on Node %s', (_, node) => {
-  /** Runs an example at the time its evidence is from. */
-  async function example(code: string, at: number): Promise<string> {
-    const program = join(folder, 'example.mjs');
-    await writeFile(program, code.replace('new Date()', `new Date(${at * 1000})`));
-    return (await run(node, [program], { cwd: folder })).stdout;
-  }
+/** Runs an example at the time its evidence is from. */
+async function example(code: string, at: number): Promise<string> {
+  const program = join(folder, 'example.mjs');
+  await writeFile(program, code.replace('new Date()', `new Date(${at * 1000})`));
+  return (await run(process.execPath, [program], { cwd: folder })).stdout;
+}
 
-  test('a program accepts a quote', async () => {
-    expect(await example(OF_QUOTE, 1_752_919_234)).toBe('tdx-quote UpToDate\n');
-  });
+test('a program accepts a quote', async () => {
+  expect(await example(OF_QUOTE, 1_752_919_234)).toBe('tdx-quote UpToDate\n');
+});
 
-  test('and throws when collateral has expired', async () => {
-    await expect(example(OF_QUOTE, 1_752_919_235)).rejects.toMatchObject({
-      stderr: expect.stringMatching(/VerificationError.*CRL_EXPIRED/s) as string,
-    });
+test('and throws when collateral has expired', async () => {
+  await expect(example(OF_QUOTE, 1_752_919_235)).rejects.toMatchObject({
+    stderr: expect.stringMatching(/VerificationError.*CRL_EXPIRED/s) as string,
   });
+});
 
-  test('the third example of the page judges a GPU, and throws while collateral is missing', async () => {
-    await expect(example(examples[2] ?? '', h100.at)).rejects.toThrow('4 of the answers that NVIDIA publishes');
-  });
+test('the third example of the page judges a GPU, and throws while collateral is missing', async () => {
+  await expect(example(examples[2] ?? '', h100.at)).rejects.toThrow('4 of the answers that NVIDIA publishes');
 });

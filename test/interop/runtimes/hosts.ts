@@ -13,13 +13,12 @@ export interface Host {
   run(probe: string, project: Project): Promise<string>;
 }
 
-const { dependencies, optionalDependencies } = JSON.parse(
-  readFileSync(join(import.meta.dirname, 'package.json'), 'utf8'),
-) as Readonly<Record<string, Readonly<Record<string, string>>>>;
+const { dependencies } = JSON.parse(readFileSync(join(import.meta.dirname, 'package.json'), 'utf8')) as Readonly<
+  Record<string, Readonly<Record<string, string>>>
+>;
 
 /** The pinned version of a tool. */
-export const versionOf = (tool: string): string =>
-  ({ ...dependencies, ...optionalDependencies })[tool]?.split('@').at(-1) ?? '';
+export const versionOf = (tool: string): string => dependencies?.[tool] ?? '';
 
 const NODE = process.execPath;
 const programOf = (probe: string): string => `${probe}.main.mjs`;
@@ -77,10 +76,6 @@ export const HOSTS: readonly Host[] = [
   {
     row: `Node.js ${process.versions.node}`,
     run: (probe, { folder }) => run(folder, [NODE, programOf(probe)]),
-  },
-  {
-    row: `Node.js ${versionOf('oldest-node')}`,
-    run: (probe, { folder, tools }) => run(folder, [join(tools, 'oldest-node/bin/node'), programOf(probe)]),
   },
   {
     row: `Bun ${versionOf('bun')}`,

@@ -41,7 +41,7 @@ const COMPOSE_FILE = `# A comment
 
 services:
   auth-api:
-    image: node:24-slim
+    image: node:26-slim
     restart: unless-stopped
     ports: ["\${AUTH_HTTP_PORT:?}:8000"]
     environment:

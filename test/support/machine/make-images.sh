@@ -46,7 +46,7 @@ unshare --net chroot "$folder/root" env -i PATH=/usr/bin:/usr/sbin bash -euc '
   }
   push busybox.tar busybox latest
   push debian.tar debian 13-slim trixie-slim 13 latest
-  push debian.tar:node.tar node 24-slim 24-trixie-slim 24-bookworm-slim 24 latest
+  push debian.tar:node.tar node 26-slim 26-trixie-slim 26-bookworm-slim 26 latest
   push debian.tar:python.tar python 3.15-slim 3.15-slim-trixie 3.15-slim-bookworm 3.15 3-slim latest
 '
 rm -r "$layers"
