@@ -1,5 +1,5 @@
 // `npm run fuzz -- native [--seconds N]`: fuzzes the addon's parsers with libFuzzer, AddressSanitizer and
-// UndefinedBehaviorSanitizer. Needs clang++ and its sanitizers. Fails without them, and when no input was run.
+// UndefinedBehaviorSanitizer. Needs Clang 22 and its sanitizers. Fails without them, and when no input was run.
 import { spawnSync } from 'node:child_process';
 import { mkdirSync } from 'node:fs';
 import { join } from 'node:path';
@@ -9,15 +9,15 @@ import { root, run } from './setup.mjs';
 const { values } = parseArgs({ args: process.argv.slice(3), options: { seconds: { type: 'string', default: '10' } } });
 const seconds = Number(values.seconds);
 if (!Number.isInteger(seconds) || seconds < 1) fail(`seconds must be a whole number from 1, not ${values.seconds}`);
-if (spawnSync('clang++', ['--version'], { stdio: 'ignore' }).status !== 0)
-  fail('nothing was fuzzed for want of clang++ (Debian: clang, libclang-rt-dev)');
+if (spawnSync('clang++-22', ['--version'], { stdio: 'ignore' }).status !== 0)
+  fail('nothing was fuzzed for want of clang++-22 (Debian: clang-22, libclang-rt-22-dev)');
 
 const out = join(root, 'build', 'fuzz');
 const corpus = join(out, 'device-answer-corpus');
 const program = join(out, 'device-answer');
 const findings = join(root, 'fuzz/findings');
 for (const folder of [corpus, findings]) mkdirSync(folder, { recursive: true });
-run('clang++', [
+run('clang++-22', [
   '-std=c++23',
   '-O1',
   '-g',

@@ -15,13 +15,18 @@ import {
 import { createRequire } from 'node:module';
 import { dirname, join } from 'node:path';
 import { BUILDS, bundleBuild } from './builds.mjs';
-import { compileAddon, compileLauncher, root, SMALL_MEMORY_OPTIONS } from './native-compile.mjs';
+import { compileAddon, compileLauncher, libatomicPath, root, SMALL_MEMORY_OPTIONS } from './native-compile.mjs';
 import { requiredLibraries } from './required-libraries.ts';
 import { binariesIn, writeSbom } from './sbom.mjs';
 import { writeRevision } from './write-revision.mjs';
 
 const require = createRequire(import.meta.url);
 const packageOf = (name) => dirname(require.resolve(`${name}/package.json`));
+
+const LIBATOMIC_NOTICE = `libatomic.so.1
+
+This library is part of GCC, whose source is at https://gcc.gnu.org. Its licence is GPL-3.0-or-later WITH GCC-exception-3.1.
+`;
 
 /** Of every file, in seconds: archives hold it. The first day that every format can. */
 const MODIFIED = Date.UTC(1980, 0, 2) / 1000;
@@ -44,7 +49,7 @@ export async function writeInstalledFolder(folder, buildName) {
   const node = packageOf(`node-linux-${process.arch}`);
   writeFileSync(
     join(home, 'third-party-licenses.txt'),
-    [licenses, `Node.js\n\n${readFileSync(join(node, 'LICENSE'), 'utf8')}`].join('\n\n'),
+    [licenses, `Node.js\n\n${readFileSync(join(node, 'LICENSE'), 'utf8')}`, LIBATOMIC_NOTICE].join('\n\n'),
   );
   const type = precompiled ? 'commonjs' : 'module';
   const { name, version } = JSON.parse(readFileSync(join(root, 'package.json'), 'utf8'));
@@ -61,7 +66,7 @@ export async function writeInstalledFolder(folder, buildName) {
   copySecp256k1(join(home, 'node_modules'));
   for (const path of packages.map((library) => join('node_modules', library)))
     cpSync(join(root, path), join(home, path), { recursive: true });
-  strip(join(node, 'bin/node'), join(home, 'node'));
+  copyNode(join(node, 'bin/node'), home);
   await compileLauncher(join(folder, 'bin', program), { smallMemory });
   if (precompiled) precompile(home, program, { smallMemory });
   const contents = { name: `dstack-${buildName}`, node: true, binaries: binariesIn(folder), ...bundled };
@@ -97,6 +102,16 @@ function copySecp256k1(packages) {
   };
   for (const [name, files] of Object.entries(copies))
     for (const file of files) cpSync(join(packageOf(name), file), join(packages, name, file));
+}
+
+/** Node needs libatomic, which slim and distroless images lack. So that library goes beside Node, which is told to look there. */
+function copyNode(node, home) {
+  strip(libatomicPath(), join(home, 'libatomic.so.1'));
+  strip(node, join(home, 'node'));
+  const { status, error } = spawnSync('patchelf', ['--set-rpath', '$ORIGIN', join(home, 'node')], {
+    stdio: ['ignore', 2, 2],
+  });
+  if (error || status !== 0) throw new Error('patchelf (Debian: patchelf) failed on Node', { cause: error });
 }
 
 /** Copies a program without the symbols that only debuggers read. */

@@ -5,7 +5,7 @@ import { spawn, spawnSync } from 'node:child_process';
 import { createHash } from 'node:crypto';
 import { existsSync, mkdirSync, readdirSync, readFileSync, renameSync, rmSync, writeFileSync } from 'node:fs';
 import { createRequire } from 'node:module';
-import { dirname, join } from 'node:path';
+import { dirname, isAbsolute, join } from 'node:path';
 import { fileURLToPath } from 'node:url';
 
 export const root = dirname(dirname(fileURLToPath(import.meta.url)));
@@ -26,6 +26,8 @@ const FLAGS = [
   // Some distributions predefine another level, and a redefinition is an error.
   '-U_FORTIFY_SOURCE',
   '-D_FORTIFY_SOURCE=2',
+  // Checks the bounds of containers. It also compiles std::string into the binary, which then loads beside an older libstdc++.
+  '-D_GLIBCXX_ASSERTIONS',
   '-DNAPI_VERSION=8',
   '-DNODE_ADDON_API_DISABLE_CPP_EXCEPTIONS',
   '-DNAPI_DISABLE_CPP_EXCEPTIONS',
@@ -74,6 +76,12 @@ function findCompiler(arch) {
         : `no ${candidates[0]} for linux-${arch}. Install it, for example \`apt-get install g++-${TRIPLES[arch].replaceAll('_', '-')}\`.`,
     )
   );
+}
+
+/** The compiler's own copy of the library that Node needs for atomic operations. */
+export function libatomicPath() {
+  const { stdout } = spawnSync(findCompiler(process.arch), ['-print-file-name=libatomic.so.1'], { encoding: 'utf8' });
+  return isAbsolute(stdout) ? stdout.trim() : fail('the C++ compiler has no libatomic.so.1 (Debian: libatomic1)');
 }
 
 /** package.json of the packages that hold the headers of Node-API. */

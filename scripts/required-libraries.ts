@@ -8,7 +8,7 @@ export function requiredLibraries(folder: string): string {
   const binaries = readdirSync(folder, { recursive: true, withFileTypes: true })
     .filter((entry) => entry.isFile())
     .map((entry) => join(entry.parentPath, entry.name))
-    .filter((path) => path.endsWith('.node') || (statSync(path).mode & 0o111) !== 0);
+    .filter((path) => /\.(node|so\.\d+)$/.test(path) || (statSync(path).mode & 0o111) !== 0);
   const headers = execFileSync('objdump', ['--private-headers', ...binaries], { encoding: 'utf8' });
   const newest = (library: string): string | undefined =>
     headers

@@ -6,7 +6,7 @@ import { requireTools, runInSite } from './machine/site.ts';
 
 process.chdir(dirname(import.meta.dirname));
 if (process.arch !== 'x64') fail('QEMU emulates enclaves of x86-64 only, and the agent is built for this machine');
-requireTools({ buildah: 'buildah', strip: 'binutils' });
+requireTools({ buildah: 'buildah', strip: 'binutils', patchelf: 'patchelf' });
 const parts = `ENCLAVE_PARTS=${JSON.stringify(enclaveParts())}`;
 // The agent of the enclave, and the `dstack` of its parent.
 run('npm', 'run', '-s', 'image', '--', '--lean');

@@ -6,7 +6,7 @@ import { kernelLacks, run } from './machine/cache.ts';
 import { requireTools, runInSite } from './machine/site.ts';
 
 process.chdir(dirname(import.meta.dirname));
-requireTools({ buildah: 'buildah', strip: 'binutils' });
+requireTools({ buildah: 'buildah', strip: 'binutils', patchelf: 'patchelf' });
 if (!existsSync('/dev/fuse')) kernelLacks('/dev/fuse, which the simulated devices of guests need');
 // These need the network, which the machines do not have.
 run('npm', 'run', '-s', 'container');

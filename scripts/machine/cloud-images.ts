@@ -25,7 +25,7 @@ function changedAt(path: string): number {
  * so a second one must not build them again without need.
  */
 export function buildCloudImages(): void {
-  requireTools({ buildah: 'buildah', strip: 'binutils' });
+  requireTools({ buildah: 'buildah', strip: 'binutils', patchelf: 'patchelf' });
   if (!existsSync('/dev/fuse')) fail('the simulated devices of guests need /dev/fuse');
   run('npm', 'run', '-s', 'build');
   // The container is built last.

@@ -12,14 +12,6 @@ const SMALL_FOOTPRINT = [
 ] as const;
 /** V8's flags for an agent. The launcher of OS images passes them itself (scripts/native-compile.mjs). */
 export const AGENT_V8_FLAGS = [...SMALL_FOOTPRINT, ...SMALL_COLLECTIONS] as const;
-/**
- * Node 24 suspends small collections while it marks, and keeps the 15 MiB by which a busy heap grows meanwhile. The flag
- * gives it the behaviour of Node 22. Other versions do not get it, since an unknown flag keeps Node from starting.
- */
-const AGENT_START_OPTIONS = [
-  `${OPTION}=4`,
-  ...(process.versions.v8.startsWith('13.6.') && !isGiven('--separate-gc-phases') ? ['--no-separate-gc-phases'] : []),
-];
 
 export function limitKmsHeap(): Promise<void> {
   // Without the threshold, malloc keeps the room of each audit file that was read, as in a rotation.
@@ -32,7 +24,7 @@ export const limitVerifierHeap = (): Promise<void> => limitHeap([`${OPTION}=8`],
 
 /** An agent has tighter limits, since it shares its machine's memory with the application. */
 export const limitAgentHeap = (): Promise<void> =>
-  limitHeap(AGENT_START_OPTIONS, AGENT_V8_FLAGS, { MALLOC_ARENA_MAX: '1' });
+  limitHeap([`${OPTION}=4`], AGENT_V8_FLAGS, { MALLOC_ARENA_MAX: '1' });
 
 /**
  * Limits the memory for new objects, unless the operator has. Under steady load Node doubles it every few minutes, up to
@@ -53,8 +45,7 @@ async function limitHeap(
 /** The operator's flags win. On the command line, a flag that a later V8 has dropped would keep Node from starting. */
 async function setFlags(flags: readonly string[]): Promise<void> {
   const missing = flags.filter((flag) => !isGiven(flag));
-  // An older Node, which has been warned of, would print an error for each flag that it does not know.
-  if (missing.length === 0 || Number.parseInt(process.versions.node, 10) < 24) return;
+  if (missing.length === 0) return;
   const { setFlagsFromString } = await import('node:v8');
   for (const flag of missing) setFlagsFromString(flag);
 }

@@ -58,6 +58,15 @@ describe.each(Object.keys(MACHINES))('the prebuilt addon for linux-%s', (arch) =
     return undefined;
   });
 
+  test("loads beside Debian 12's libstdc++, which the default base images have", async ({ skip }) => {
+    if (!canBuild(arch)) return skip(`${CROSS[arch]} is not installed`);
+    const { stdout } = await run('readelf', ['--version-info', addonOf(arch)]);
+    const needed = [...stdout.matchAll(/Name: GLIBCXX_3\.4\.(\d+)/g)].map(([, last]) => Number(last));
+    expect(needed.length).toBeGreaterThan(0);
+    expect(Math.max(...needed)).toBeLessThanOrEqual(30);
+    return undefined;
+  });
+
   test('names no folder of the machine it was built on', async ({ skip }) => {
     if (!canBuild(arch)) return skip(`${CROSS[arch]} is not installed`);
     const bytes = await readFile(addonOf(arch));

@@ -8,6 +8,7 @@ layers=$folder/layers
 mkdir -p "$folder"/{registry,root} "$layers"/{node/usr/local/bin,python/{etc,usr,opt/wheels},busybox/{bin,tmp}}
 
 cp "$node" "$layers/node/usr/local/bin/node"
+install -D -t "$layers/node/usr/lib" "$debian"/root/usr/lib/*/libatomic.so.1
 mkdir -p "$layers/node/home/node"
 chown 1000:1000 "$layers/node/home/node"
 tar -C "$layers/node" -xf "$debian/debian.tar" ./etc/passwd ./etc/group

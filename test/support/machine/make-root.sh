@@ -20,7 +20,7 @@ tar -C "$root" --one-file-system --exclude='./dev/*' --exclude='./usr/share/'{do
   -cf "$folder/debian.tar" .
 
 chroot "$root" apt-get install -qy --no-install-recommends \
-  systemd dbus docker.io docker-cli docker-buildx docker-compose docker-registry iptables iproute2 dnsmasq-base \
+  libatomic1 systemd dbus docker.io docker-cli docker-buildx docker-compose docker-registry iptables iproute2 dnsmasq-base \
   skopeo busybox-static ca-certificates curl git jq openssl procps python3 python3-cryptography swtpm xxd
 chroot "$root" apt-get clean
 umount "$root/proc"
