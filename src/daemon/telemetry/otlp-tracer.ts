@@ -1,7 +1,7 @@
 import { ROOT_CONTEXT, SpanKind, SpanStatusCode, trace } from '@opentelemetry/api';
-import { defaultResource, detectResources, envDetector, resourceFromAttributes } from '@opentelemetry/resources';
-import { TracerProvider, BatchSpanProcessor } from '@opentelemetry/sdk-trace';
-import type { OtlpSettings } from '../config/otlp-settings.js';
+import { defaultResource, detectResources, resourceAttributesEnvDetector, resourceFromAttributes, serviceNameEnvDetector } from '@opentelemetry/resources';
+import { BatchSpanProcessor, ParentBasedSampler, TraceIdRatioBasedSampler, TracerProvider } from '@opentelemetry/sdk-trace';
+import type { TraceSettings } from '../config/otlp-settings.js';
 import { buildVersion } from '../../lib/files/build-version.js';
 import { PROBES } from '../../http/call-log.js';
 import type { Log } from '../../lib/log/log.js';
@@ -11,16 +11,19 @@ import { OtlpExporter } from './otlp-exporter.js';
 /** The OpenTelemetry SDK without automatic instrumentation, which would record URLs, and so key names. */
 export function otlpTracer(
   serviceName: string,
-  settings: OtlpSettings,
+  settings: TraceSettings,
   log: Log,
 ): { readonly tracer: Tracer; readonly shutdown: () => Promise<void> } {
   const { version } = buildVersion();
   const exporter = new OtlpExporter(settings, log);
+  const { ratio, isParentBased } = settings.sampling;
+  const root = new TraceIdRatioBasedSampler(ratio);
   const provider = new TracerProvider({
     resource: defaultResource()
       .merge(resourceFromAttributes({ 'service.name': serviceName, 'service.version': version }))
-      .merge(detectResources({ detectors: [envDetector] })),
-    spanProcessors: [new BatchSpanProcessor({ exporter })],
+      .merge(detectResources({ detectors: [resourceAttributesEnvDetector, serviceNameEnvDetector] })),
+    sampler: isParentBased ? new ParentBasedSampler({ root }) : root,
+    spanProcessors: [new BatchSpanProcessor({ ...settings.batches, exporter })],
   });
   const sdk = provider.getTracer('dstack-node', version);
   const tracer: Tracer = (name, kind, parent) => {

@@ -2,7 +2,7 @@ import { once } from 'node:events';
 import { createServer, type ServerResponse } from 'node:http';
 import type { AddressInfo } from 'node:net';
 import { type ExportResult, ExportResultCode } from '@opentelemetry/core';
-import { expect, it, onTestFinished, vi } from 'vitest';
+import { expect, it, onTestFinished } from 'vitest';
 import type { OtlpSettings } from '../../../src/daemon/config/otlp-settings.js';
 import { OtlpExporter } from '../../../src/daemon/telemetry/otlp-exporter.js';
 import { otlpTracer } from '../../../src/daemon/telemetry/otlp-tracer.js';
@@ -103,9 +103,8 @@ it.each(['http/json', 'http/protobuf'] as const)('takes any other body of %s for
 
 it('a shutdown ends the wait for a retry, and starts none', async () => {
   const { seen, settings, log } = await collector([reply(503, { 'retry-after': '60' })]);
-  onTestFinished(() => void vi.unstubAllEnvs());
-  vi.stubEnv('OTEL_BSP_SCHEDULE_DELAY', '1');
-  const { tracer, shutdown } = otlpTracer('test', { ...settings, timeoutMs: 600_000 }, log);
+  const atOnce = { sampling: { ratio: 1, isParentBased: true }, batches: { scheduledDelayMillis: 1 } };
+  const { tracer, shutdown } = otlpTracer('test', { ...settings, ...atOnce, timeoutMs: 600_000 }, log);
   tracer('a/B', 'server', null)?.end(null, {});
   await expect.poll(() => seen.requests, { timeout: 10_000 }).toBe(1);
   tracer('a/C', 'server', null)?.end(null, {});

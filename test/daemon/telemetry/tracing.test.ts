@@ -57,9 +57,10 @@ it('a release is one trace from client to policy service, and in the log, withou
   const [decision, call] = spans;
   expect(spans).toMatchObject([
     { name: 'policy authorizeApp', parentSpanId: call?.spanId },
-    { name: 'dstack.kms.v1.KMS/GetKey', parentSpanId, status: { code: 0 } },
+    { name: 'dstack.kms.v1.KMS/GetKey', parentSpanId },
     { name: 'prpc/unknown', status: { code: 2 } },
   ]);
+  expect(call).toHaveProperty('status', {});
   expect(bodies.join()).toContain(LISTED.appId.toString('hex'));
   expect(bodies.join()).not.toContain('private-name');
   expect(policy.received.find(({ path }) => path === '/bootAuth/app')?.headers).toMatchObject({
@@ -117,4 +118,72 @@ it('reads the exporter variables, and quotes none in an error', () => {
     expect(() => otlpSettings({ ...base, [`OTEL_EXPORTER_OTLP_${option}`]: value })).toThrow(
       new RegExp(`^OTEL_EXPORTER_OTLP_${option} (?!.*hunter2)`),
     );
+});
+
+/** Traces one call for each set of headers, under these variables. Returns what each request to the collector had. */
+async function exported(variables: Record<string, string>, calls: readonly Record<string, string>[], batches = 0) {
+  const collector = await recordingServer(() => 200);
+  const exporter = { OTEL_EXPORTER_OTLP_ENDPOINT: collector.url, OTEL_EXPORTER_OTLP_PROTOCOL: 'http/json' };
+  for (const [name, value] of Object.entries({ ...exporter, ...variables })) vi.stubEnv(name, value);
+  const stop = await startTracing('test', SILENT);
+  onTestFinished(stop);
+  for (const [at, headers] of calls.entries()) Trace.ofCall(`a/${at}`, headers)?.end(null);
+  await expect.poll(() => collector.received.length, { timeout: 20_000 }).toBeGreaterThanOrEqual(batches);
+  await stop();
+  type Attribute = { key: string; value: { stringValue: string } };
+  type Spans = { resource: { attributes: Attribute[] }; scopeSpans: [{ spans: { name: string }[] }] };
+  return collector.received.map(({ body }) => {
+    const [{ resource, scopeSpans }] = (JSON.parse(body.toString()) as { resourceSpans: [Spans] }).resourceSpans;
+    return {
+      resource: Object.fromEntries(resource.attributes.map(({ key, value }) => [key, value.stringValue])),
+      names: scopeSpans[0].spans.map(({ name }) => name),
+    };
+  });
+}
+
+const parent = (id: string, flags: string) => ({ traceparent: `00-${id.padStart(32, '0')}-${parentSpanId}-${flags}` });
+
+it.each([
+  ['', '', [0, 1, 3]],
+  ['always_on', '0', [0, 1, 2, 3]],
+  ['always_off', '', []],
+  ['parentbased_always_off', '', [1, 3]],
+  ['traceidratio', '', [0, 1, 2, 3]],
+  ['TraceIdRatio', '0.0000001', [1, 2]],
+  ['parentbased_traceidratio', '0', [1, 3]],
+])('the sampler "%s" with the argument "%s" exports the calls %j', async (sampler, argument, expected) => {
+  const calls = [{}, parent('1', '01'), parent('1', '00'), parent('ffffffff', '01')];
+  const batches = await exported({ OTEL_TRACES_SAMPLER: sampler, OTEL_TRACES_SAMPLER_ARG: argument }, calls);
+  expect(batches.flatMap(({ names }) => names)).toEqual(expected.map((at) => `a/${at}`));
+});
+
+it('sends full batches at once, and drops the spans beyond its queue', async () => {
+  const sizes = { OTEL_BSP_MAX_EXPORT_BATCH_SIZE: '2', OTEL_BSP_MAX_QUEUE_SIZE: '4' };
+  const calls = Array.from({ length: 9 }, () => ({}));
+  const batches = await exported({ ...sizes, OTEL_BSP_SCHEDULE_DELAY: '600000' }, calls, 3);
+  expect(batches.map(({ names }) => names.join())).toEqual(['a/0,a/1', 'a/2,a/3', 'a/4,a/5']);
+});
+
+it.each([
+  [{}, { 'service.name': 'test' }],
+  [{ OTEL_RESOURCE_ATTRIBUTES: 'service.name=a,zone=b%20c' }, { 'service.name': 'a', zone: 'b c' }],
+  [{ OTEL_RESOURCE_ATTRIBUTES: 'service.name=a', OTEL_SERVICE_NAME: 'b' }, { 'service.name': 'b' }],
+])('under %j, the resource has %j', async (variables, resource) => {
+  expect(await exported(variables, [{}])).toMatchObject([{ resource }]);
+});
+
+it('reads the times of batches, and refuses a wrong sampler or size', () => {
+  const base = { OTEL_EXPORTER_OTLP_ENDPOINT: 'http://a.invalid', OTEL_TRACES_SAMPLER: 'traceidratio' };
+  expect(otlpSettings({ ...base, OTEL_BSP_SCHEDULE_DELAY: '0', OTEL_BSP_EXPORT_TIMEOUT: ' 7 ' })?.batches).toEqual({
+    scheduledDelayMillis: 0,
+    exportTimeoutMillis: 7,
+  });
+  for (const [name, value] of [
+    ['OTEL_TRACES_SAMPLER', 'xray'],
+    ['OTEL_TRACES_SAMPLER_ARG', '1.5'],
+    ['OTEL_TRACES_SAMPLER_ARG', '10%'],
+    ['OTEL_BSP_SCHEDULE_DELAY', '5s'],
+    ['OTEL_BSP_MAX_EXPORT_BATCH_SIZE', '0'],
+  ] as const)
+    expect(() => otlpSettings({ ...base, [name]: value })).toThrow(new RegExp(`^${name} must`));
 });
