@@ -21,7 +21,7 @@ export interface TarFile {
 
 const BLOCK = 512;
 const MAX_MEMBERS = 4096;
-/** The library reports no extended header, so this bounds a chain of them. */
+/** The library reports no extended header, so this bounds a chain of them, together with all other headers and padding. */
 const MAX_HEADER_BYTES = 16 * 2 ** 20;
 
 /** Reads a tar archive as it arrives, with the `tar` package. Links and devices are refused. */
@@ -36,13 +36,12 @@ export class TarReader {
 
   /** @throws TarError */
   read(chunk: Uint8Array): readonly TarPiece[] {
-    // The library would buffer whatever follows the end.
     if (this.#ended) return [];
     if (this.#bytes === 0 && chunk[0] === 0x1f) refuse('is compressed twice');
     this.#bytes += chunk.length;
     this.#parser.push(chunk);
     const pieces = this.#parse();
-    if (!this.#ended && this.#bytes - this.#contentBytes > MAX_HEADER_BYTES)
+    if (this.#parser.offset - this.#contentBytes > MAX_HEADER_BYTES)
       refuse(`has more than ${MAX_HEADER_BYTES} bytes beside its files`);
     return pieces;
   }

@@ -71,4 +71,25 @@ describe('refuses', () => {
     binary.write((Number.parseInt(plain.toString('latin1', 148, 154), 8) + 0x50).toString(8).padStart(6, '0'), 148);
     expect(refusal(binary)).toThrow(/invalid header/);
   });
+
+  it.each([65_536, 2 ** 25])('more than 16 MiB of headers, read %i bytes at a time', (step) => {
+    const member = (content: string, type: string): Uint8Array => tarOf({ a: content }, type).subarray(0, -1024);
+    const record = `${2 ** 20 - 512} comment=`.padEnd(2 ** 20 - 513, 'c');
+    const withHeaders = (mebibytes: number): Buffer =>
+      Buffer.concat([...Array(mebibytes).fill(member(`${record}\n`, 'g')), plain]);
+    expect(contentOf(withHeaders(15), step)).toEqual({ a: 'content' });
+    expect(() => contentOf(withHeaders(16), step)).toThrow(/more than 16777216 bytes beside its files/);
+  });
+
+  it('a file that an extended header makes sparse', () => {
+    const extended = tarOf({ a: '22 GNU.sparse.major=1\n22 GNU.sparse.minor=0\n25 GNU.sparse.realsize=9\n' }, 'x');
+    const archive = Buffer.concat([extended.subarray(0, -1024), tarOf({ a: '0\n' })]);
+    expect(refusal(archive)).toThrow(/neither a file nor a directory/);
+  });
+});
+
+it('counts neither content nor what follows the end as headers', () => {
+  const large = 'c'.repeat(17 * 2 ** 20);
+  const archive = Buffer.concat([tarOf({ a: large }), Buffer.from(large)]);
+  for (const step of [65_536, archive.length]) expect(contentOf(archive, step).a?.length).toBe(large.length);
 });
