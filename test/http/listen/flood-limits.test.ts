@@ -1,5 +1,7 @@
+import type { IncomingMessage } from 'node:http';
 import { connect } from 'node:http2';
 import { createConnection } from 'node:net';
+import { setImmediate as nextTurn } from 'node:timers/promises';
 import { expect, it, onTestFinished, vi } from 'vitest';
 import { FLAG, FRAME, frame, frameBytes, PREFACE } from '../../../fuzz/wire/frames.js';
 import { field } from '../../../fuzz/wire/hpack.js';
@@ -23,8 +25,16 @@ const client = async (handler?: RequestHandler) => new RawClient(await listen(ha
 const pieces = (count: number, size: number): string[] => ['{"name":"a"}', ...Array(count).fill(' '.repeat(size))];
 const head = (path: string): string =>
   `POST ${path} HTTP/1.1\r\nHost: a\r\nContent-Type: application/json\r\nTransfer-Encoding: chunked\r\n\r\n`;
-const chunked = (body: string[]): string =>
-  [...body, ''].map((one) => `${one.length.toString(16)}\r\n${one}\r\n`).join('');
+const chunks = (body: string[]): string[] => [...body, ''].map((one) => `${one.length.toString(16)}\r\n${one}\r\n`);
+
+/** Lets the server read each chunk alone, because Node joins those of one read. */
+async function sendChunks(sender: RawClient, body: string[]): Promise<RawClient> {
+  for (const chunk of chunks(body)) {
+    await new Promise((resolve) => sender.socket.write(chunk, resolve));
+    await nextTurn();
+  }
+  return sender;
+}
 
 function http2(body: string[], streams = 1): Buffer {
   const headers = { ':method': 'POST', ':scheme': 'http', ':authority': 'a', ':path': GET_KEY_PATH };
@@ -45,7 +55,7 @@ function http2(body: string[], streams = 1): Buffer {
 /** The preface and the empty SETTINGS. */
 const OPENING = PREFACE.length + 9;
 const PROTOCOLS: [string, (sender: RawClient, body: string[]) => Promise<RawClient>][] = [
-  ['HTTP/1.1', async (sender, body) => sender.send(head(GET_KEY_PATH) + chunked(body))],
+  ['HTTP/1.1', (sender, body) => sendChunks(sender.send(head(GET_KEY_PATH)), body)],
   ['HTTP/2 in one write', async (sender, body) => sender.send(http2(body))],
   [
     'HTTP/2 on an open connection',
@@ -69,7 +79,16 @@ it.each(PROTOCOLS)('%s drops a client with more tiny pieces, and acts on no part
   expect(getKey).not.toHaveBeenCalled();
 });
 
-it.each(PROTOCOLS)('%s does so while nobody reads', async (_, request) => {
+it('tiny chunks of HTTP/1.1 that arrive together are one piece', async () => {
+  const seen: number[] = [];
+  const sender = await client((request, response) => {
+    (request as IncomingMessage).on('data', ({ length }) => seen.push(length)).on('end', () => response.destroy());
+  });
+  await sender.send(head('/') + chunks(pieces(600, 1)).join('')).untilClosed();
+  expect(seen).toEqual([612]);
+});
+
+it.each(PROTOCOLS)('%s drops a client with tiny pieces while nobody reads', async (_, request) => {
   const sender = await request(await client(() => undefined), pieces(600, 1));
   await expect.poll(() => sender.closed, { timeout: 5_000 }).toBe(true);
 });
@@ -80,7 +99,8 @@ it.each([
 ])('after an early answer, pieces of %i bytes leave the connection %i answers', async (size, count) => {
   const sender = (await client()).send(head('/missing'));
   await sender.answers(1);
-  expect(await sender.send(chunked(pieces(600, size)), get('/missing')).answers(2)).toHaveLength(count);
+  await sendChunks(sender, pieces(600, size));
+  expect(await sender.send(get('/missing')).answers(2)).toHaveLength(count);
 });
 
 it.each(PROTOCOLS)('%s counts the pieces of a peer together, for one second', async (_, request) => {
