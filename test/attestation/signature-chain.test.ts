@@ -194,9 +194,9 @@ it.each<readonly [string, unknown]>([
   expect(() => verifySignatureChain(key, demand as ExpectedKey)).toThrow(reason);
 });
 
-it('refuses a chain with any changed bit, and any other input, with an error of its own', () => {
+it('refuses a chain with any changed bit, and any other input, with an error of its own', async () => {
   const changedBit = fc.record({ chain: fc.constantFrom(...Object.values(chains)), part: fc.nat(), bit: fc.nat() });
-  fc.assert(
+  await fc.assert(
     fc.property(changedBit, ({ chain, part, bit }) => {
       const parts = [chain.key.public_key, ...chain.key.signature_chain].map((bytes) => Uint8Array.from(bytes));
       const bytes = parts[part % parts.length] ?? new Uint8Array();
@@ -209,7 +209,7 @@ it('refuses a chain with any changed bit, and any other input, with an error of 
   );
   const value = fc.oneof(fc.anything({ withTypedArray: true }), fc.uint8Array({ minLength: 32, maxLength: 65 }));
   const sent = fc.oneof(fc.anything(), fc.record({ public_key: value, signature_chain: fc.array(value) }));
-  fc.assert(
+  await fc.assert(
     fc.property(sent, (anything) => void expect([MISMATCH, MALFORMED]).toContain(outcome(anything, expected))),
     { seed: 1, numRuns: 300 },
   );

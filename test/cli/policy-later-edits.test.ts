@@ -41,7 +41,7 @@ it('names all that the revocations after a restore would take from the copy', { 
   const [restored, copy] = [join(folder, 'restored.json'), join(folder, 'copy.json')];
   const edits = fc.array(edit, { minLength: 2, maxLength: 4 });
   let doubts = 0;
-  const property = fc.asyncProperty(
+  const property = fc.property(
     fc.array(allowing, { minLength: 1, maxLength: 3 }),
     edits,
     edits,

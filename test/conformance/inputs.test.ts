@@ -106,7 +106,7 @@ function shell(command: string): Promise<Outcome> {
       isCurl ? `${command.split(' | ')[0]} -w '%{stderr}%{http_code}'` : command,
       { cwd: inputPath(''), env },
       (error, stdout, stderr) =>
-        resolve(isCurl ? [Number(stderr), stdout] : [error === null ? 0 : (error.code ?? -1), stdout + stderr]),
+        resolve(isCurl ? [Number(stderr), stdout] : [error === null ? 0 : Number(error.code ?? -1), stdout + stderr]),
     );
   });
 }

@@ -41,7 +41,7 @@ async function answerTo(body: readonly Buffer[], ms: number): Promise<readonly F
     Buffer.concat([PREFACE, frame(SETTINGS, 0, 0), frame(HEADERS, END_HEADERS, 1, headerBlock(request)), ...body]),
   );
   const received: Buffer[] = [];
-  socket.on('data', (chunk) => received.push(chunk));
+  socket.on('data', (chunk: Buffer) => received.push(chunk));
   await new Promise((resolve) => setTimeout(resolve, ms));
   socket.destroy();
   return frames(Buffer.concat(received)).filter(({ stream }) => stream === 1);

@@ -119,7 +119,7 @@ describe('a rehearsal that stays', () => {
 
 it('changes a value as the boot flow and the real systemd do', async () => {
   const value = fc.string({ unit: fc.constantFrom(...'ab \t"\'\\$`#=\n\rü'), maxLength: 6 });
-  const cases = fc.sample(fc.tuple(value, value), { seed: 1, numRuns: 150 }).map(
+  const cases = (await fc.sample(fc.tuple(value, value), { seed: 1, numRuns: 150 })).map(
     ([first, second]) =>
       new Map([
         ['V_FIRST', first],

@@ -123,7 +123,7 @@ describe.each(ENDPOINT_SDKS)('the keys of the endpoint for %s', { timeout: 180_0
       .string({ unit: fc.constantFrom(...'A/=-\né'), maxLength: 9 })
       .map((body) => `-----BEGIN CERTIFICATE-----${body}-----END CERTIFICATE-----`);
     const file = fc.oneof({ arbitrary: der, weight: 4 }, cut(damaged.der), cut(Buffer.from(damaged.pem)), pem);
-    const files = [...fc.sample(file, { seed: 93, numRuns: 1000 }), whole.pem];
+    const files = [...(await fc.sample(file, { seed: 93, numRuns: 1000 })), whole.pem];
     for (const [index, content] of files.entries()) write(folder, `${index}.pem`, content);
     // Damage can move another field into the key's place. No key has that hash.
     const expected = new Set(files.flatMap((content) => certificateKey(Buffer.from(content)) ?? []));

@@ -124,7 +124,7 @@ describe('the decoder of the stream', () => {
   it('reads the same messages wherever the stream is cut', async () => {
     const end = frame({ error: { code: 'permission_denied' } }, 2);
     const stream = Buffer.concat([withFields({}), withFields(newSvid(ORDERS).fields), end]);
-    const property = fc.asyncProperty(fc.array(fc.nat(stream.length)), async (cuts) => {
+    const property = fc.property(fc.array(fc.nat(stream.length)), async (cuts) => {
       const starts = [0, ...cuts.toSorted((a, b) => a - b)];
       const chunks = starts.map((start, index) => stream.subarray(start, starts[index + 1]));
       expect(await decode(chunks)).toMatchObject({ ids: [PAYMENTS, ORDERS], error: { code: 'MEASUREMENT_NOT_FOUND' } });
@@ -150,7 +150,7 @@ describe('the decoder of the stream', () => {
       ),
       fc.tuple(fc.jsonValue(), fc.nat(3)).map(([value, flags]) => frame({ svids: value, error: value }, flags)),
     );
-    const property = fc.asyncProperty(streams, async (bytes) => {
+    const property = fc.property(streams, async (bytes) => {
       expect((await decode([bytes])).error).toBeInstanceOf(DstackError);
     });
     await fc.assert(property, { seed: 1, numRuns: 600 });

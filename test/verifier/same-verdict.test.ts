@@ -89,7 +89,7 @@ it.each(sampleOf('same verdict', MACHINES, 3))(
     const machine = { ...started, trust: { ...started.trust, collateral } };
     const ask = await fourVerifiers(machine);
     const seen = new Set<string>();
-    const property = fc.asyncProperty(await questionsTo(machine, platform, gpus), async (question) => {
+    const property = fc.property(await questionsTo(machine, platform, gpus), async (question) => {
       const { status: exit, verdict, pageState, command, library, page, service } = await ask(question);
       expect({ command, page, service }).toEqual({ command: library, page: library, service: library });
       expect(exit === 0).toBe(verdict?.accepted === true);

@@ -107,7 +107,7 @@ it(
     const edits = Object.entries(FIELDS).flatMap(([name, values]) => values.map((value) => ({ [name]: value })));
     const legacy = { tdx_attestation_variant: 'legacy' };
     const seen = new Set<string>();
-    const property = fc.asyncProperty(
+    const property = fc.property(
       keyOf(machines),
       fc.constantFrom({}, legacy, { ...legacy, tdx_measurement: undefined }),
       fc.array(fc.constantFrom(...edits), { maxLength: 2 }),

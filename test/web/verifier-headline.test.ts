@@ -13,7 +13,7 @@ const result = fc.oneof(
 );
 const rarely = fc.nat(7).map((number) => number === 1);
 
-test('a headline is short, and green only if nothing but the connection is open, on real hardware, now', () => {
+test('a headline is short, and green only if nothing but the connection is open, on real hardware, now', async () => {
   const names = [...NEEDED, ...OTHERS];
   const property = fc.property(
     fc.tuple(...names.map(() => result)),
@@ -34,5 +34,5 @@ test('a headline is short, and green only if nothing but the connection is open,
       expect(headline.length).toBeLessThanOrEqual(40);
     },
   );
-  fc.assert(property, { seed: 1, numRuns: 2000 });
+  await fc.assert(property, { seed: 1, numRuns: 2000 });
 });

@@ -79,12 +79,11 @@ export async function runSystem(run: DevelopmentRun, stopped: Promise<void>): Pr
   let isUp = false;
   try {
     const withAgent = compose === null;
-    const running = await Promise.race([
+    const starting =
       replicas === undefined
         ? bringUp(workspace, say, log, { withAgent, onboard: run.onboard, quickStart: true })
-        : (await import('./bring-up-fleet.js')).bringUpFleet(workspace, say, log, { ...run, replicas, withAgent }),
-      stopped,
-    ]);
+        : (await import('./bring-up-fleet.js')).bringUpFleet(workspace, say, log, { ...run, replicas, withAgent });
+    const running = await Promise.race([starting, stopped]);
     if (running === undefined) return null;
     isUp = true;
     const agents = compose?.agentsOf({ workspace, running, say, log });

@@ -54,7 +54,14 @@ export function otlpSettings(environment: Readonly<Record<string, string | undef
   if (headers === null) throw invalid('HEADERS', 'must be name=value pairs in ASCII, separated by commas');
   if (value('CERTIFICATE') !== '') throw invalid('CERTIFICATE', 'is not supported: use NODE_EXTRA_CA_CERTS');
   if (value('CLIENT_CERTIFICATE') !== '') throw invalid('CLIENT_CERTIFICATE', 'is not supported');
-  return { url: url.href, protocol, headers, timeoutMs: Number(timeout), sampling: sampling(read), batches: batches(read) };
+  return {
+    url: url.href,
+    protocol,
+    headers,
+    timeoutMs: Number(timeout),
+    sampling: sampling(read),
+    batches: batches(read),
+  };
 }
 
 function sampling(read: (name: string) => string): TraceSettings['sampling'] {

@@ -111,7 +111,7 @@ const sequences = fc.oneof(
 
 it('every invariant holds after every step', { timeout: RUNS * 60_000 }, async () => {
   const seen = new Map<string, number>();
-  const property = fc.asyncProperty(sequences, async ([cast, steps]) => {
+  const property = fc.property(sequences, async ([cast, steps]) => {
     const world = new World((event) => void seen.set(event, (seen.get(event) ?? 0) + 1));
     try {
       await world.start(cast);
@@ -121,7 +121,7 @@ it('every invariant holds after every step', { timeout: RUNS * 60_000 }, async (
     }
   });
   // Shrinking runs hundreds of sequences.
-  await fc.assert(property, { seed: SEED, numRuns: RUNS, unbiased: true, endOnFailure: !IS_LONG });
+  await fc.assert(property, { seed: SEED, numRuns: RUNS, plugins: [fc.unbiased()], endOnFailure: !IS_LONG });
   if (IS_LONG) process.stdout.write(`${JSON.stringify(Object.fromEntries(seen))}\n`);
   // Refusing everything would hold the invariants too.
   expect([...seen.keys()]).toEqual(

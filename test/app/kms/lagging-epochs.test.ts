@@ -27,13 +27,14 @@ const sequences = fc
 
 it('replicas with different policies keep every leak that they know of', { timeout: RUNS * 120_000 }, async () => {
   const seen = new Map<string, number>();
-  const property = fc.asyncProperty(fc.constantFrom('file', 'service'), sequences, async (kind, steps) => {
+  const property = fc.property(fc.constantFrom('file', 'service'), sequences, async (kind, steps) => {
     const fleet = new LaggingFleet(kind, (event) => void seen.set(event, (seen.get(event) ?? 0) + 1));
     await fleet.start();
     await fleet.play(...steps);
     await fleet.recover();
   });
-  await fc.assert(property.afterEach(stopAll), { seed: SEED, numRuns: RUNS, unbiased: true, endOnFailure: true });
+  const plugins = [fc.unbiased(), fc.afterEach(stopAll)];
+  await fc.assert(property, { seed: SEED, numRuns: RUNS, plugins, endOnFailure: true });
   if (process.env['MODEL_RUNS'] !== undefined) process.stdout.write(`${JSON.stringify(Object.fromEntries(seen))}\n`);
   expect([...seen.keys()]).toEqual(expect.arrayContaining(['key', 'clean check']));
 });

@@ -198,8 +198,8 @@ describe('a member of a JSON text', () => {
     expect(jsonMemberText('[{"k":1}]', 'k')).toBeNull();
   });
 
-  test('is what a parser sees, in any document', () => {
-    fc.assert(
+  test('is what a parser sees, in any document', async () => {
+    await fc.assert(
       fc.property(fc.jsonValue(), fc.jsonValue(), fc.constantFrom(undefined, 1, '\t'), (value, other, indent) => {
         const text = JSON.stringify({ o: other, k: value, p: other }, null, indent);
         expect(JSON.parse(jsonMemberText(text, 'k') ?? '')).toEqual(JSON.parse(JSON.stringify(value)));

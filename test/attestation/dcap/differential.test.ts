@@ -83,9 +83,9 @@ const isv = (max: number): fc.Arbitrary<Record<string, unknown>[]> =>
 // Only attributes that the oracle judges as we do; the named cases below cover the others.
 const attributes = fc.constantFrom<readonly [number, number]>([3, 0x10], [3, 0x50], [3, 0x90], [3, 0], [0, 1], [1, 1]);
 
-test('the independent verifier comes to the same status and advisories for any platform', () => {
+test('the independent verifier comes to the same status and advisories for any platform', async () => {
   let accepted = 0;
-  fc.assert(
+  await fc.assert(
     fc.property(
       fc.record({ levels: published, qe: isv(5), attributes, svn: svns(2) }),
       ({ levels, qe, attributes: [at, value], svn }) => {

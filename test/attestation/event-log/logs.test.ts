@@ -62,8 +62,8 @@ describe('ACPI CCEL', () => {
     expect(() => parseCcel(changed)).toThrow(malformed);
   });
 
-  it('survives any change of a byte and any truncation', () => {
-    fc.assert(
+  it('survives any change of a byte and any truncation', async () => {
+    await fc.assert(
       fc.property(fc.nat(4000), fc.nat(255), fc.nat(4000), (at, byte, end) => {
         const changed = table.slice();
         changed[at] = byte;
@@ -113,9 +113,9 @@ describe('event log JSON', () => {
     expect(() => parseEventLog(json)).toThrow(malformed);
   });
 
-  it('survives any JSON', () => {
-    fc.assert(fc.property(fc.json(), (json) => survives(() => parseEventLog(json))));
-    fc.assert(
+  it('survives any JSON', async () => {
+    await fc.assert(fc.property(fc.json(), (json) => survives(() => parseEventLog(json))));
+    await fc.assert(
       fc.property(
         fc.array(
           fc.record(
@@ -139,13 +139,13 @@ describe('run-time log file', () => {
     );
   });
 
-  it('reads back what it writes, skipping blank lines', () => {
+  it('reads back what it writes, skipping blank lines', async () => {
     const arbitrary = fc.record({
       event: fc.string({ unit: 'grapheme' }),
       payload: fc.uint8Array({ maxLength: 100 }),
       version: fc.constantFrom<1 | 2>(1, 2),
     });
-    fc.assert(
+    await fc.assert(
       fc.property(fc.array(arbitrary, { maxLength: 5 }), (events) => {
         const text = `\n${events.map(formatRuntimeLogLine).join('\n  \n')}\n`;
         expect(parseRuntimeLog(text)).toEqual(

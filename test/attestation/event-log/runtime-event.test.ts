@@ -91,8 +91,8 @@ describe('replay', () => {
   });
 });
 
-it('events of any content have a digest', () => {
-  fc.assert(
+it('events of any content have a digest', async () => {
+  await fc.assert(
     fc.property(
       fc.string({ unit: 'binary' }),
       fc.uint8Array(),

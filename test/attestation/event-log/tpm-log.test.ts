@@ -82,7 +82,7 @@ describe('firmware log of a TPM', () => {
     expect(() => parseTpmLog(bytes)).toThrow(malformed);
   });
 
-  it('survives any change of a byte and any truncation', () => {
+  it('survives any change of a byte and any truncation', async () => {
     const survives = (bytes: Uint8Array): void => {
       try {
         parseTpmLog(bytes);
@@ -90,7 +90,7 @@ describe('firmware log of a TPM', () => {
         expect(error).toBeInstanceOf(VerificationError);
       }
     };
-    fc.assert(
+    await fc.assert(
       fc.property(fc.nat(log.length - 1), fc.nat(255), fc.nat(log.length), (at, byte, end) => {
         const changed = log.slice();
         changed[at] = byte;

@@ -226,7 +226,7 @@ describe('freshness', () => {
 });
 
 describe('arbitrary bytes', () => {
-  it('are read or refused', () => {
+  it('are read or refused', async () => {
     const survives = (bytes: Uint8Array): void => {
       try {
         parseNsmDocument(bytes);
@@ -235,8 +235,8 @@ describe('arbitrary bytes', () => {
       }
     };
     const base = document();
-    fc.assert(fc.property(fc.uint8Array({ maxLength: 64 }), survives), { numRuns: 1000 });
-    fc.assert(
+    await fc.assert(fc.property(fc.uint8Array({ maxLength: 64 }), survives), { numRuns: 1000 });
+    await fc.assert(
       fc.property(fc.nat(base.length - 1), fc.nat(255), (at, byte) =>
         survives(Uint8Array.from(base, (old, i) => (i === at ? byte : old))),
       ),

@@ -134,9 +134,9 @@ describe('the older pair of quote and event log', () => {
   });
 });
 
-it('survives any change of a byte in a certificate with evidence', () => {
+it('survives any change of a byte in a certificate with evidence', async () => {
   const bytes = der(clients[0]?.client_pem ?? '');
-  fc.assert(
+  await fc.assert(
     fc.property(fc.nat(bytes.length - 1), fc.nat(255), (at, value) => {
       try {
         const evidence = evidenceInCertificate(

@@ -117,7 +117,7 @@ describe.each(PLATFORMS)('on %s', async (name) => {
   it('no twin that a policy could tell from the machine binds a session, on either side', async () => {
     const paths = pathsIn(machine).filter((path) => !FOLLOWS.test(path.join('.')));
     const refused = new Set<string>();
-    const property = fc.asyncProperty(fc.nat(), async (dice) => {
+    const property = fc.property(fc.nat(), async (dice) => {
       for (const path of paths) {
         const twin = changed(machine, path, dice) as VerifiedAttestation;
         const isAlike = JSON.stringify(seen(twin, machine)) === JSON.stringify(seen(machine, machine));

@@ -168,7 +168,7 @@ const WAYS: Readonly<Record<SevSnpCode, readonly (() => Promise<unknown>)[]>> = 
   MR_CONFIG_MALFORMED: [attested('{}'), attested('no document')],
 };
 
-it('certificates in any form, changed anywhere, are refused or read: nothing else', () => {
+it('certificates in any form, changed anywhere, are refused or read: nothing else', async () => {
   const whole = table({
     '4ab7b379bbac4fe4a02f05aef327c782': milan.intermediate.der,
     '63da758de6644564adc5f4b93be8accd': milan.leaf.der,
@@ -181,7 +181,7 @@ it('certificates in any form, changed anywhere, are refused or read: nothing els
       expect(error).toBeInstanceOf(VerificationError);
     }
   };
-  fc.assert(
+  await fc.assert(
     fc.property(fc.nat(whole.length - 1), fc.nat(255), fc.nat(whole.length), (at, byte, end) => {
       const other = Uint8Array.from(whole);
       other[at] = byte;

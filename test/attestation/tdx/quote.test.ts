@@ -129,7 +129,7 @@ describe('malformed quotes', () => {
     expect(codeOf(bytes)).toBe(code);
   });
 
-  test('nothing but a VerificationError comes out of any bytes', () => {
+  test('nothing but a VerificationError comes out of any bytes', async () => {
     const header = fc.constantFrom(v4, v5, sgx).chain((bytes) =>
       fc.record({
         bytes: fc.constant(bytes),
@@ -138,7 +138,7 @@ describe('malformed quotes', () => {
         length: fc.nat(bytes.length),
       }),
     );
-    fc.assert(
+    await fc.assert(
       fc.property(header, ({ bytes, at, patch, length }) => {
         const copy = Uint8Array.from(bytes);
         copy.set(patch.subarray(0, bytes.length - at), at);

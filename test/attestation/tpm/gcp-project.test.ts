@@ -51,10 +51,10 @@ it('the simulator marks its certificates, and those of its earlier release need 
   expect(projectIn(extension(ZONE, SEVEN, NAMES, NOT_PRODUCTION), simulated.issuerRaw)).toBeNull();
 });
 
-it('gives a number or null for any damage', () => {
+it('gives a number or null for any damage', async () => {
   const sound = extension(ZONE, '020900ffffffffffffffff', NAMES, PRODUCTION);
   const property = fc.property(fc.nat(sound.length - 1), fc.nat(255), fc.nat(2), (at, byte, cut) => {
     expect(String(projectIn(sound.with(at, byte).subarray(0, sound.length - cut)))).toMatch(/^(null|\d{1,22})$/);
   });
-  fc.assert(property, { seed: 1, numRuns: 1000 });
+  await fc.assert(property, { seed: 1, numRuns: 1000 });
 });

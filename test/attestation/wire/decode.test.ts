@@ -62,16 +62,16 @@ describe('byte-exact both ways', () => {
     });
   });
 
-  it('anything the types allow comes back the same', () => {
-    fc.assert(
+  it('anything the types allow comes back the same', async () => {
+    await fc.assert(
       fc.property(arbitraryAttestation, (attestation) => {
         expect(decodeAttestation(encodeAttestation(attestation))).toEqual(attestation);
       }),
     );
   });
 
-  it('V1 agrees with an independent MessagePack implementation', () => {
-    fc.assert(
+  it('V1 agrees with an independent MessagePack implementation', async () => {
+    await fc.assert(
       fc.property(arbitraryAttestation, (attestation) => {
         const generic = decodeMsgpack(encodeAttestation({ ...attestation, wire: 'v1' })) as {
           platform: { kind: string };
@@ -256,7 +256,7 @@ describe('framing', () => {
     expect(() => decodeAttestation(unhex(`0005${'00'.repeat(80)}`))).toThrow(malformed);
   });
 
-  it('survives arbitrary bytes and changed examples', () => {
+  it('survives arbitrary bytes and changed examples', async () => {
     const survives = (bytes: Uint8Array): void => {
       try {
         decodeAttestation(bytes);
@@ -264,7 +264,7 @@ describe('framing', () => {
         expect(error).toBeInstanceOf(VerificationError);
       }
     };
-    fc.assert(
+    await fc.assert(
       fc.property(
         fc.uint8Array({ maxLength: 200 }),
         fc.constantFrom('', '00', '0000', '83', '83a776657273696f6e01a8706c6174666f726d'),
@@ -272,7 +272,7 @@ describe('framing', () => {
       ),
       { numRuns: 500 },
     );
-    fc.assert(
+    await fc.assert(
       fc.property(fc.constantFrom(...Object.values(vectors)), fc.nat(), fc.nat(255), (text, at, byte) => {
         const changed = unhex(text);
         changed[at % changed.length] = byte;

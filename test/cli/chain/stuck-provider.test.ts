@@ -52,11 +52,12 @@ it('no command is content while one provider shows a later block than two that a
   const stuck = await heldNow(honest);
   await propose('register', version, 'mistake');
   const rpcUrl = await urlsOf(honest, stuck, stuck);
+  const withInventor = await urlsOf(inventing(stuck), stuck, stuck);
   const [absent, listed, check, invented] = await Promise.all([
     run('revoke', { ...version, rpcUrl }),
     run('revoke', { appId: APP_ID, composeHash: [COMPOSE], rpcUrl }),
     run('check', { rpcUrl }),
-    run('revoke', { ...version, rpcUrl: await urlsOf(inventing(stuck), stuck, stuck) }),
+    run('revoke', { ...version, rpcUrl: withInventor }),
   ]);
   expect(absent).toMatchObject({
     status: 3,

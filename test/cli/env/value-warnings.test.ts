@@ -52,7 +52,7 @@ it('warns of exactly the lines that Compose reads otherwise', { timeout: 60_000 
   expect(lines.filter((line) => /Compose/.test(warningsOf(line).join()))).toEqual(differ);
 });
 
-it('warns of every value that the boot flow changes', () => {
+it('warns of every value that the boot flow changes', async () => {
   const values = fc.string({ unit: fc.constantFrom(...'an \\"\'$`\n\r#\t'), maxLength: 5 });
   const isAnnounced = (value: string): boolean => {
     const delivered = asDelivered(new Map(Object.entries({ A: value, B: 'b' })));
@@ -61,7 +61,7 @@ it('warns of every value that the boot flow changes', () => {
     // A backslash before a quote ends the quoting. What follows decides whether the value happens to survive.
     return value.includes('\\"') ? isWarned : isWhole !== isWarned;
   };
-  fc.assert(fc.property(values, isAnnounced), { seed: 1, numRuns: 3000 });
+  await fc.assert(fc.property(values, isAnnounced), { seed: 1, numRuns: 3000 });
   expect(warningsOf('PEM="a\nb"\nB="c\\nd"')).toEqual([
     expect.stringMatching(/^PEM, B: on a machine.*line break.*base64/),
   ]);

@@ -158,7 +158,7 @@ it('a body that is both JSON and protobuf needs a content type', async () => {
 it('a name gets its own key in every protocol and codec, and an error where it is not read', async () => {
   const names = fc.oneof(fc.string({ unit: 'binary', minLength: 1 }), fc.constantFrom('\ufeffa', ' a', 'a+b&c', '{}'));
   const seen = new Map<string | undefined, string>([[(await prpc('/GetKey', '{}')).key, '']]);
-  const property = fc.asyncProperty(names, fc.constantFrom('Path', 'pat', 'key'), async (path, misspelt) => {
+  const property = fc.property(names, fc.constantFrom('Path', 'pat', 'key'), async (path, misspelt) => {
     const json = JSON.stringify({ path });
     const binary = new BinaryWriter().tag(1, 2).string(path).finish();
     const query = `?path=${encodeURIComponent(path)}`;
@@ -192,7 +192,7 @@ it('a name gets its own key in every protocol and codec, and an error where it i
 
 it('a damaged message gets one answer in every form, and no other key over prpc', async () => {
   const originals = { json: '{"path":"ab","purpose":"c"}', binary: '\n\x02ab\x12\x01c' };
-  const property = fc.asyncProperty(fc.boolean(), fc.nat(), fc.nat(255), async (json, at, byte) => {
+  const property = fc.property(fc.boolean(), fc.nat(), fc.nat(255), async (json, at, byte) => {
     const message = Buffer.from(json ? originals.json : originals.binary);
     message[at % message.length] = byte;
     const type = { 'content-type': json ? 'application/json' : 'application/octet-stream' };

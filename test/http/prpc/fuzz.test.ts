@@ -109,8 +109,8 @@ function initializerOf(desc: DescMessage, depth = 0): fc.Arbitrary<Record<string
 const messageAndInit = anyMessage.chain((desc) => fc.tuple(fc.constant(desc), initializerOf(desc)));
 
 describe('arbitrary input', () => {
-  it('bytes as JSON and protobuf', () => {
-    fc.assert(
+  it('bytes as JSON and protobuf', async () => {
+    await fc.assert(
       fc.property(anyMessage, fc.uint8Array({ maxLength: 300 }), (desc, bytes) => {
         decodesOrRefuses(() => decodePrpcJson(desc, bytes));
         decodesOrRefuses(() => decodePrpcBinary(desc, bytes));
@@ -119,8 +119,8 @@ describe('arbitrary input', () => {
     );
   });
 
-  it('text and JSON as JSON', () => {
-    fc.assert(
+  it('text and JSON as JSON', async () => {
+    await fc.assert(
       fc.property(anyMessage, fc.oneof(wellFormed, fc.json(), fc.string()), (desc, text) => {
         decodesOrRefuses(() => decodePrpcJson(desc, text));
       }),
@@ -128,9 +128,9 @@ describe('arbitrary input', () => {
     );
   });
 
-  it('JSON that nearly fits, whole and cut short', () => {
+  it('JSON that nearly fits, whole and cut short', async () => {
     const input = anyMessage.chain((desc) => fc.tuple(fc.constant(desc), likelyJson(desc), fc.nat(1000)));
-    fc.assert(
+    await fc.assert(
       fc.property(input, ([desc, text, cut]) => {
         decodesOrRefuses(() => decodePrpcJson(desc, text));
         const short = text.slice(0, cut % text.length);
@@ -140,7 +140,7 @@ describe('arbitrary input', () => {
     );
   });
 
-  it('queries', () => {
+  it('queries', async () => {
     const piece = fc.oneof(
       wellFormed,
       fc.constantFrom(
@@ -162,7 +162,7 @@ describe('arbitrary input', () => {
       ),
     );
     const query = fc.array(piece, { maxLength: 12 }).map((pieces) => pieces.join(''));
-    fc.assert(
+    await fc.assert(
       fc.property(anyMessage, query, fc.option(fc.string()), (desc, text, contentType) => {
         decodesOrRefuses(() => decodePrpcQuery(desc, text));
         expect(prpcMode('POST', text, contentType).dispatch).toMatch(/^(json|protobuf)$/);
@@ -172,8 +172,8 @@ describe('arbitrary input', () => {
     );
   });
 
-  it('what JSON.parse refuses is refused here', () => {
-    fc.assert(
+  it('what JSON.parse refuses is refused here', async () => {
+    await fc.assert(
       fc.property(fc.json(), fc.nat(), fc.string({ minLength: 1, maxLength: 1 }), (json, at, character) => {
         const position = at % json.length;
         const text = `{"x":${json.slice(0, position)}${character}${json.slice(position + 1)}}`;
@@ -197,8 +197,8 @@ describe('round trips', () => {
     for (const desc of MESSAGES) assertPrpcShape(desc);
   });
 
-  it('encode and decode give the message back, and ASCII JSON on the way', () => {
-    fc.assert(
+  it('encode and decode give the message back, and ASCII JSON on the way', async () => {
+    await fc.assert(
       fc.property(messageAndInit, ([desc, init]) => {
         const message = create(desc, init as never);
         const json = encodePrpcJson(desc, message);
@@ -214,8 +214,8 @@ describe('round trips', () => {
     );
   });
 
-  it('a query gives texts and bytes back', () => {
-    fc.assert(
+  it('a query gives texts and bytes back', async () => {
+    await fc.assert(
       fc.property(fc.record({ path: wellFormed, purpose: wellFormed }), fc.uint8Array(), ({ path, purpose }, bytes) => {
         const query = `path=${encodeURIComponent(path)}&${new URLSearchParams({ purpose })}`;
         expect(decodePrpcQuery(GuestAgent.method.getKey.input, query)).toMatchObject({ path, purpose });

@@ -1,7 +1,7 @@
 // Stand-ins for the token services of AWS and Google Cloud, after their API references. They share no code with the KMS, and
 // know nothing of it but the issuer's URL. They allow clocks no difference. Their credentials claim to last a
 // second, so that a test sees renewals.
-import { createPublicKey, type JsonWebKey, randomUUID, verify } from 'node:crypto';
+import { createPublicKey, randomUUID, verify, type webcrypto } from 'node:crypto';
 import { once } from 'node:events';
 import { createServer, type IncomingHttpHeaders } from 'node:http';
 import type { AddressInfo } from 'node:net';
@@ -54,7 +54,7 @@ function need(condition: unknown, what: string, kind: Refusal['kind'] = 'invalid
 
 const decode = (part = '') => JSON.parse(Buffer.from(part, 'base64url').toString());
 
-function discover({ issuer, get }: Provider): { document: Discovery; keys: JsonWebKey[] } {
+function discover({ issuer, get }: Provider): { document: Discovery; keys: webcrypto.JsonWebKey[] } {
   const document = JSON.parse(get(`${issuer}/.well-known/openid-configuration`));
   need(issuer.startsWith('https://') && document.issuer === issuer, 'the https issuer that was registered');
   return { document, keys: JSON.parse(get(document.jwks_uri)).keys };

@@ -51,9 +51,9 @@ function apply(
   }
 }
 
-it('any change to a log fails verification, or lies after the position that the verdict names', () => {
+it('any change to a log fails verification, or lies after the position that the verdict names', async () => {
   const seen = { failed: 0, passed: 0 };
-  fc.assert(
+  await fc.assert(
     fc.property(fc.array(change, { minLength: 1, maxLength: 4 }), fc.boolean(), (changes, rehash) => {
       const changed = changes.reduce(apply, original);
       const lines = rehash ? rehashed(changed) : changed;
@@ -71,9 +71,9 @@ it('any change to a log fails verification, or lies after the position that the 
   expect(Math.min(seen.failed, seen.passed)).toBeGreaterThan(100);
 });
 
-it('a log verifies wherever a crash interrupts a write after the first', () => {
+it('a log verifies wherever a crash interrupts a write after the first', async () => {
   const text = textOf(original);
-  fc.assert(
+  await fc.assert(
     fc.property(fc.integer({ min: textOf(original.slice(0, 3)).length, max: text.length }), (length) => {
       expect(verify(`${text.slice(0, length)}\0\0\0`).problems).toEqual([]);
     }),

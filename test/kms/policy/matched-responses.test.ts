@@ -39,7 +39,7 @@ it('each request gets its own response, whenever a server omits the id or answer
     cut: fc.constantFrom(0, 20),
     status: fc.constantFrom(200, 404, 500),
   });
-  const property = fc.asyncProperty(fc.array(step, { minLength: 8 }), async (steps) => {
+  const property = fc.property(fc.array(step, { minLength: 8 }), async (steps) => {
     const { state, ask } = await serving();
     for (const [id, behaviour] of steps.entries()) {
       Object.assign(state, behaviour);

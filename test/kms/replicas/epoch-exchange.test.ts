@@ -167,7 +167,7 @@ it.each(['request', 'response'])('a %s with any field changed counts for nothing
     fc.constant(idOf(5)),
     fc.constant([]),
   );
-  const property = fc.asyncProperty(fc.boolean(), fc.nat(), values, async (isOfApp, at, value) => {
+  const property = fc.property(fc.boolean(), fc.nat(), values, async (isOfApp, at, value) => {
     const [a, b] = [replica(raised(1)), replica()];
     await b.served.rememberApps(FIRST, [[idOf(1), { appEpoch: 1, leak: LEAK }]]);
     let isChanged = false;

@@ -28,9 +28,9 @@ describe('FairLanes', () => {
     expect(drained(lanes)).toEqual(['a2']);
   });
 
-  it('knows who would be taken before a newcomer', () => {
+  it('knows who would be taken before a newcomer', async () => {
     const step = fc.oneof(fc.constantFrom('a', 'b', 'c', 'd'), fc.constant(null));
-    fc.assert(
+    await fc.assert(
       fc.property(fc.array(step, { maxLength: 30 }), fc.constantFrom('a', 'b', 'c', 'd'), (steps, lane) => {
         const lanes = new FairLanes<string>();
         for (const [at, name] of steps.entries()) {
@@ -49,8 +49,8 @@ describe('NestedLanes', () => {
   const path = fc.constantFrom(['p'], ['q'], ['s', 'a', '1'], ['s', 'a', '2'], ['s', 'b', '1']);
   const step = fc.tuple(fc.constantFrom('add', 'add', 'take', 'remove'), path);
 
-  it('knows who would be taken before a newcomer, and gives out each item that stays once', () => {
-    fc.assert(
+  it('knows who would be taken before a newcomer, and gives out each item that stays once', async () => {
+    await fc.assert(
       fc.property(fc.array(step, { maxLength: 40 }), path, path, (steps, lane, [served]) => {
         const lanes = new NestedLanes<number>();
         const waiting = new Map<number | undefined, readonly string[]>();

@@ -34,8 +34,8 @@ it('is compared with the binding, and not with itself', () => {
   expect(binding).not.toBe(JAVASCRIPT_SECP256K1);
 });
 
-it('takes the same private keys, and gives the same public keys', () => {
-  fc.assert(
+it('takes the same private keys, and gives the same public keys', async () => {
+  await fc.assert(
     fc.property(number, fc.boolean(), (key, compressed) => {
       expectSame((curve) => curve.privateKeyVerify(key));
       expectSame((curve) => curve.publicKeyCreate(key, compressed));
@@ -44,8 +44,8 @@ it('takes the same private keys, and gives the same public keys', () => {
   );
 });
 
-it('makes the same signatures, also over a digest that is not below the order', () => {
-  fc.assert(
+it('makes the same signatures, also over a digest that is not below the order', async () => {
+  await fc.assert(
     fc.property(scalar, number, (key, digest) => {
       expect(JAVASCRIPT_SECP256K1.ecdsaSign(digest, key)).toEqual(binding.ecdsaSign(digest, key));
     }),
@@ -53,8 +53,8 @@ it('makes the same signatures, also over a digest that is not below the order', 
   );
 });
 
-it('takes the same public keys', () => {
-  fc.assert(
+it('takes the same public keys', async () => {
+  await fc.assert(
     fc.property(fc.constantFrom(2, 3), number, number, (tag, x, y) => {
       expectSame((curve) => curve.publicKeyVerify(joined(Uint8Array.of(tag), x)));
       expectSame((curve) => curve.publicKeyVerify(joined(Uint8Array.of(4), x, y)));
@@ -63,8 +63,8 @@ it('takes the same public keys', () => {
   );
 });
 
-it('accepts and recovers a genuine signature, and refuses its twin with a high s', () => {
-  fc.assert(
+it('accepts and recovers a genuine signature, and refuses its twin with a high s', async () => {
+  await fc.assert(
     fc.property(scalar, number, fc.boolean(), (key, digest, compressed) => {
       const { signature, recid } = binding.ecdsaSign(digest, key);
       const publicKey = binding.publicKeyCreate(key, compressed);
@@ -79,16 +79,16 @@ it('accepts and recovers a genuine signature, and refuses its twin with a high s
   );
 });
 
-it('treats any other bytes as the binding does', () => {
+it('treats any other bytes as the binding does', async () => {
   // secp256k1.ts refuses a zero r or s before it asks for a verification.
   const notZero = number.filter((bytes) => bytes.some(Boolean));
-  fc.assert(
+  await fc.assert(
     fc.property(notZero, notZero, number, scalar, (r, s, digest, key) => {
       expectSame((curve) => curve.ecdsaVerify(joined(r, s), digest, binding.publicKeyCreate(key, true)));
     }),
     SEEDED,
   );
-  fc.assert(
+  await fc.assert(
     fc.property(number, number, fc.nat(3), number, (r, s, recid, digest) => {
       expectSame((curve) => curve.ecdsaRecover(joined(r, s), recid, digest, true));
     }),

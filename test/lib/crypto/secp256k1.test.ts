@@ -44,11 +44,11 @@ describe('secp256k1', () => {
     );
   });
 
-  it('agrees with a second implementation, with low s, and recovers the key', () => {
+  it('agrees with a second implementation, with low s, and recovers the key', async () => {
     const scalar = fc
       .uint8Array({ minLength: 32, maxLength: 32 })
       .filter((key) => secp256k1.utils.isValidSecretKey(key));
-    fc.assert(
+    await fc.assert(
       fc.property(scalar, fc.uint8Array({ minLength: 32, maxLength: 32 }), (key, digest) => {
         const signature = signSecp256k1Recoverable(digest, key);
         expect(toHex(signature.subarray(0, 64))).toBe(

@@ -32,7 +32,7 @@ it.each([
   expect(() => decodeCbor(hex(text))).toThrow(malformed);
 });
 
-it('agrees with an independent implementation', () => {
+it('agrees with an independent implementation', async () => {
   const value = fc.letrec((tie) => ({
     any: fc.oneof(
       { maxDepth: 3 },
@@ -42,7 +42,7 @@ it('agrees with an independent implementation', () => {
       fc.array(tie('any'), { maxLength: 4 }),
     ),
   })).any;
-  fc.assert(
+  await fc.assert(
     fc.property(value, (given) => {
       expect(decodeCbor(encode(given))).toEqual(given);
     }),

@@ -158,8 +158,8 @@ describe('times', () => {
     refused(() => unixTime(readDer(octetString(ascii('230101000000Z')))));
   });
 
-  it('are written so that they read back, whole seconds, in the type RFC 5280 wants', () => {
-    fc.assert(
+  it('are written so that they read back, whole seconds, in the type RFC 5280 wants', async () => {
+    await fc.assert(
       fc.property(fc.integer({ min: -62_135_596_800, max: 253_402_300_799 }), (seconds) => {
         const node = readDer(time(seconds));
         expect(unixTime(node)).toBe(seconds);
@@ -215,11 +215,11 @@ describe('any bytes', () => {
     }
   };
 
-  it('are read or refused with a DerError', () => {
-    fc.assert(fc.property(fc.uint8Array({ maxLength: 64 }), onlyDerErrors), { numRuns: 2000 });
+  it('are read or refused with a DerError', async () => {
+    await fc.assert(fc.property(fc.uint8Array({ maxLength: 64 }), onlyDerErrors), { numRuns: 2000 });
   });
 
-  it('that were DER before a byte was changed are, too', () => {
+  it('that were DER before a byte was changed are, too', async () => {
     const good = sequence(
       oid('1.2.840.10045.4.3.2'),
       time(0),
@@ -228,7 +228,7 @@ describe('any bytes', () => {
       sequence(sequence(integer(5))),
       octetString(fill(200, 1)),
     );
-    fc.assert(
+    await fc.assert(
       fc.property(fc.nat(good.length - 1), fc.nat(255), (at, byte) => {
         const changed = good.slice();
         changed[at] = byte;
@@ -238,8 +238,8 @@ describe('any bytes', () => {
     );
   });
 
-  it('wrapped in a header read back', () => {
-    fc.assert(
+  it('wrapped in a header read back', async () => {
+    await fc.assert(
       fc.property(fc.uint8Array({ maxLength: 300 }), (value) => {
         expect(readDer(octetString(value)).value).toEqual(value);
       }),

@@ -30,11 +30,11 @@ it.each(['hunter2', 'B="hunter2', "B='hunter'2", 'B: hunter2', 'B=“hunter2”'
   },
 );
 
-it('any text survives double quotes', () => {
+it('any text survives double quotes', async () => {
   const text = fc.string({ unit: fc.constantFrom(...'"\'\\\n #$=n\t世') });
   const survives = (value: string): void =>
     void expect(parseDotenv(`A="${value.replaceAll(/["\\]/g, String.raw`\$&`)}"`).get('A')).toBe(value);
-  fc.assert(fc.property(text, survives), { seed: 1, numRuns: 500 });
+  await fc.assert(fc.property(text, survives), { seed: 1, numRuns: 500 });
 });
 
 it.each([

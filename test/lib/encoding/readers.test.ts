@@ -88,7 +88,7 @@ describe('JSON', () => {
     expect(found).toEqual([{ path: ['a'], position: 'line 1, column 14', isSameValue: false }]);
   });
 
-  it('accepts exactly what JSON.parse accepts', () => {
+  it('accepts exactly what JSON.parse accepts', async () => {
     const edit = fc.constantFrom('', ...'"\\,:[]{}0-+.eu/ \t\r\n\v\f\0\u00a0\u2028\ufeff');
     const agrees = fc.property(fc.json(), fc.nat(), edit, fc.nat(1), (json, place, inserted, removed) => {
       const at = place % (json.length + 1);
@@ -97,7 +97,7 @@ describe('JSON', () => {
       if (value instanceof FormatError) expect(() => JSON.parse(text)).toThrow(SyntaxError);
       else expect(value).toEqual(JSON.parse(text));
     });
-    fc.assert(agrees, { seed: 1, numRuns: 1000 });
+    await fc.assert(agrees, { seed: 1, numRuns: 1000 });
   });
 });
 

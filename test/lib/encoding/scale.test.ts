@@ -122,9 +122,9 @@ describe('ScaleReader', () => {
 });
 
 describe('ScaleWriter', () => {
-  it('writes what the reader reads', () => {
+  it('writes what the reader reads', async () => {
     const u64 = fc.bigInt({ min: 0n, max: 2n ** 64n - 1n });
-    fc.assert(
+    await fc.assert(
       fc.property(
         fc.uint8Array({ maxLength: 300 }),
         fc.string({ unit: 'grapheme', maxLength: 80 }),
@@ -164,8 +164,8 @@ describe('ScaleWriter', () => {
 });
 
 describe('any bytes', () => {
-  it('are read or refused with a ScaleError', () => {
-    fc.assert(
+  it('are read or refused with a ScaleError', async () => {
+    await fc.assert(
       fc.property(fc.uint8Array({ maxLength: 40 }), (bytes) => {
         try {
           const any = new ScaleReader(bytes);

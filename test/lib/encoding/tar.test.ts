@@ -91,5 +91,5 @@ describe('refuses', () => {
 it('counts neither content nor what follows the end as headers', () => {
   const large = 'c'.repeat(17 * 2 ** 20);
   const archive = Buffer.concat([tarOf({ a: large }), Buffer.from(large)]);
-  for (const step of [65_536, archive.length]) expect(contentOf(archive, step).a?.length).toBe(large.length);
+  for (const step of [65_536, archive.length]) expect(contentOf(archive, step)['a']?.length).toBe(large.length);
 });

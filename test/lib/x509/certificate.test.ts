@@ -146,8 +146,8 @@ describe('parseCertificate', () => {
     );
   });
 
-  it('reads or refuses any change of a byte, with a VerificationError', () => {
-    fc.assert(
+  it('reads or refuses any change of a byte, with a VerificationError', async () => {
+    await fc.assert(
       fc.property(fc.nat(good.length - 1), fc.nat(255), (at, byte) => {
         const changed = good.slice();
         changed[at] = byte;

@@ -73,9 +73,9 @@ describe('version 2', () => {
     expect(decodeCsr(csr, 2).config).toEqual(FULL);
   });
 
-  it('decodes to what encodes to the same bytes, or is refused', () => {
+  it('decodes to what encodes to the same bytes, or is refused', async () => {
     const good = encodeCsrV2(hex('010203'), FULL, hex('aabb'));
-    fc.assert(
+    await fc.assert(
       fc.property(fc.nat(good.length - 1), fc.nat(255), (at, byte) => {
         const changed = good.slice();
         changed[at] = byte;

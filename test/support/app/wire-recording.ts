@@ -62,7 +62,7 @@ export function exchangeRaw(
     const socket = connect({ path, allowHalfOpen: true });
     let received = Buffer.alloc(0);
     socket.setTimeout(10_000, () => socket.destroy(new Error('no answer in 10 s')));
-    socket.on('data', (chunk) => {
+    socket.on('data', (chunk: Buffer) => {
       received = Buffer.concat([received, chunk]);
       const answer = parseAnswer(received);
       if (answer === null) return;

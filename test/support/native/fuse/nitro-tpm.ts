@@ -3,7 +3,7 @@ import {
   createHmac,
   createPublicKey,
   generateKeyPairSync,
-  type KeyPairKeyObjectResult,
+  type KeyObject,
   privateDecrypt,
   publicEncrypt,
 } from 'node:crypto';
@@ -47,7 +47,7 @@ const hmac = (key: Buffer, ...parts: Buffer[]): Buffer =>
 export class NitroTpmProxy {
   faults: TpmFaults = NO_TPM_FAULTS;
   readonly #tpm: Swtpm;
-  #ek: KeyPairKeyObjectResult | null = null;
+  #ek: Record<'publicKey' | 'privateKey', KeyObject> | null = null;
   #realModulus = '';
   #session = { handle: NOTHING, key: NOTHING, nonceTpm: NOTHING };
   #index = { password: NOTHING, content: NOTHING, request: NOTHING };
@@ -91,7 +91,7 @@ export class NitroTpmProxy {
     }
   }
 
-  #keys(): KeyPairKeyObjectResult {
+  #keys(): Record<'publicKey' | 'privateKey', KeyObject> {
     return (this.#ek ??= generateKeyPairSync('rsa', { modulusLength: 2048 }));
   }
 
