@@ -48,7 +48,7 @@ it("a program that exits at a certificate's end still resets its connections", a
 
 it('a slow reader gets the whole answer of a server that has stopped since', async () => {
   const seen = await run('slowReaders');
-  expect(seen.map(([, length]) => length)).toEqual([10_000, 10_000, 10_000, 10_000]);
+  expect(seen.map(([, length]) => length)).toEqual(Array(8).fill(10_000));
 });
 
 it('a stop under load cuts no call that was accepted', async () => {

@@ -1,5 +1,5 @@
-// A retired connection of HTTP/2 ends when its last answer has arrived, which a slow reader may not have taken yet. Node 20 then
-// drops the rest without an event, and grpc-js fails the call. So the end waits for the readers, at most until a certificate's end.
+// A connection of HTTP/2 can end after its last answer has arrived, which a slow reader may not have taken yet. Node drops the rest
+// if the server sent no GOAWAY, and grpc-js always fails the call. So the end waits for the readers, at most until a certificate's end.
 import type { Http2Session } from 'node:http2';
 import type { TLSSocket } from 'node:tls';
 import { sessionOn, streamsOf } from './socket-internals.js';

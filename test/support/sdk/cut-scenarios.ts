@@ -189,22 +189,29 @@ async function exit(): Promise<never> {
 
 /** The server has sent all and stopped before the client has read much. */
 async function slowReaders(): Promise<Record<string, number>> {
-  const read = async (protocol: Protocol): Promise<number> => {
+  const read = async (protocol: Protocol, end: 'shutdown' | 'close'): Promise<number> => {
+    const sent = Promise.withResolvers<void>();
     const ends = await start(protocol, (input, output) => {
       input.resume();
-      output.write(Buffer.alloc(1000), () => setTimeout(() => output.end(Buffer.alloc(9000)), 20));
+      output.write(Buffer.alloc(1000), () => setTimeout(() => output.end(Buffer.alloc(9000), sent.resolve), 20));
     });
     const { input, output } = protocol.open(ends.client, ends.port);
     output.end();
     let length = 0;
     for await (const chunk of await input) {
-      if (length === 0) await ends.server.shutdown().then(() => delay(50));
+      if (length === 0) {
+        // Unlike `shutdown`, `close` does not wait for the answer to be sent.
+        if (end === 'close') await sent.promise.then(() => delay(200));
+        await ends.server[end]();
+        await delay(200);
+      }
       length += chunk.length;
     }
     return length;
   };
   const seen: Record<string, number> = {};
-  for (const [name, protocol] of Object.entries(HTTP)) seen[name] = await read(protocol);
+  for (const [name, protocol] of Object.entries(HTTP))
+    for (const end of ['shutdown', 'close'] as const) seen[`${name}, ${end}`] = await read(protocol, end);
   return seen;
 }
 
