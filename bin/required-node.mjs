@@ -8,7 +8,7 @@ import { fileURLToPath } from 'node:url';
 export const CANNOT_RUN = 2;
 
 const OLDEST_NODE = 26;
-/** Malformed frames end an older HTTP/2 library (CVE-2026-27135). Distributions link Node against their own. */
+/** Malformed frames end an older HTTP/2 library (CVE-2026-27135). Node 26.0 has one, and distributions link their own. */
 const OLDEST_NGHTTP2 = '1.68.1';
 
 const { node, nghttp2 = '' } = process.versions;
@@ -29,5 +29,5 @@ if (Number.parseInt(node, 10) < OLDEST_NODE) {
 if (nghttp2.localeCompare(OLDEST_NGHTTP2, 'en', { numeric: true }) < 0)
   console.error(
     `dstack: this Node.js has nghttp2 ${nghttp2}, which lets a stranger crash a service over HTTP/2: ` +
-      `use one with nghttp2 ${OLDEST_NGHTTP2} or later, such as that of https://nodejs.org.`,
+      `use one with nghttp2 ${OLDEST_NGHTTP2} or later, such as the latest from https://nodejs.org.`,
   );

@@ -1,4 +1,5 @@
 // `npm start`: installs packages and compiles what is not up to date, then runs `dstack dev`.
+// oxlint-disable-next-line import/no-unassigned-import -- it ends an older Node before the imports below
 import '../bin/required-node.mjs';
 
 const { compileServices } = await import('./setup/compile.mjs');

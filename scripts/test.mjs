@@ -2,6 +2,7 @@
 // `npm test [-- <suite> [<its arguments>]]`: installs packages, builds, and runs that suite, or else the quick one.
 // Any other argument is a text in the paths of the quick and slow tests to run.
 import { spawnSync } from 'node:child_process';
+// oxlint-disable-next-line import/no-unassigned-import -- it ends an older Node before the imports below
 import '../bin/required-node.mjs';
 
 const { build, root } = await import('./setup.mjs');

@@ -1,6 +1,7 @@
 // @ts-check
 // `npm run tools [-- <folder of tools/> …]`: installs these tools, or all, unless they are there.
 import { readdirSync } from 'node:fs';
+// oxlint-disable-next-line import/no-unassigned-import -- it ends an older Node before the imports below
 import '../bin/required-node.mjs';
 
 const { installPackages } = await import('./setup/packages.mjs');

@@ -11,7 +11,7 @@ export interface DiskSpace {
   readonly isOutOfInodes: boolean;
 }
 
-/** Older releases of Node give no `frsize`. */
+/** Node 26.0 gives no `frsize`. */
 type Figures = Omit<StatsFs, 'frsize'> & { readonly frsize?: number };
 
 /** The space of the file system that holds this path. Rejects with the system's error. */

@@ -1,4 +1,4 @@
-// A program for any release of Node. It calls itself with fetch and grpc-js, and prints each outcome.
+// A program that calls itself with fetch and grpc-js, and prints each outcome.
 // Arguments: the agent's socket, its application's id, and the id of another application.
 import { once } from 'node:events';
 import { createServer } from 'node:https';
