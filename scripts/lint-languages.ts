@@ -16,7 +16,7 @@ const UNTYPED = [
   'sdk/typescript/build.mjs',
   'web/{agent/page,onboard/machine,onboard/page,parts,verifier/verifier}.js',
 ];
-const PYTHON_TOOLS = ['ruff==0.17.8', 'mypy==2.5.0'];
+const PYTHON_TOOLS = ['ruff==0.17.9', 'mypy==2.5.0'];
 
 process.chdir(dirname(import.meta.dirname));
 const git = (...args: string[]): string[] => execFileSync('git', args, { encoding: 'utf8' }).split('\n');

@@ -3,8 +3,6 @@
 usage: verify.py <https URL of the application> <expect.json> [<finding to accept> ...]
 """
 
-from __future__ import annotations
-
 import http.client
 import json
 import os

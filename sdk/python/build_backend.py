@@ -6,8 +6,9 @@ flit_core alone would pack everything in the folder dstack, also a .env or an ed
 import os
 import shutil
 import tempfile
+from collections.abc import Callable
 from pathlib import Path
-from typing import Any, Callable
+from typing import Any
 
 from flit_core import buildapi
 

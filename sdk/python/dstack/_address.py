@@ -4,7 +4,6 @@ import os
 import re
 import shlex
 from contextlib import suppress
-from typing import Optional
 
 #: Where the guest agent listens, depending on the version of the OS image. The first one that exists is used.
 SOCKETS = ("/var/run/dstack.sock", "/run/dstack.sock", "/var/run/dstack/dstack.sock", "/run/dstack/dstack.sock")
@@ -14,12 +13,12 @@ USE_SOCKET = "Use the path of dstack.sock: /var/run/dstack.sock, or the one that
 _LOAD_ENV = "when it is ready, load the env file that it prints in this shell"
 
 
-def agent_address(endpoint: Optional[str]) -> str:
+def agent_address(endpoint: str | None) -> str:
     """An http(s) URL or the path of a unix socket: the one given, else that of the environment, else the usual one."""
     given = endpoint or os.environ.get("DSTACK_SIMULATOR_ENDPOINT")
     if not given:
         return next((path for path in SOCKETS if os.path.exists(path)), SOCKETS[0])
-    return given[len("unix:") :] if given.startswith("unix:") else given
+    return given.removeprefix("unix:")
 
 
 def is_url(address: str) -> bool:
@@ -39,7 +38,7 @@ def _explain_folder(path: str) -> str:
     return f"the endpoint must be the socket itself. Use {socket}"
 
 
-def _development_environment(path: str) -> Optional[str]:
+def _development_environment(path: str) -> str | None:
     """The file that sets up a shell for the ``dstack dev`` whose socket this is; None for other sockets."""
     found = re.fullmatch(r"(.*?)/(?:agent|apps/[^/]+)/dstack\.sock", os.path.abspath(path), re.DOTALL)
     if found is None or os.path.isdir(path):

@@ -1,6 +1,6 @@
 import json
 import re
-from typing import Any, Dict, List, NoReturn, Optional
+from typing import Any, NoReturn
 
 from ._error import DstackError
 
@@ -10,17 +10,17 @@ class Answer:
 
     def __init__(self, call: str, fields: object) -> None:
         self._call = call
-        self._fields: Dict[str, Any] = fields if isinstance(fields, dict) else {}
+        self._fields: dict[str, Any] = fields if isinstance(fields, dict) else {}
 
     def has(self, name: str) -> bool:
         return self._fields.get(name) is not None
 
-    def text(self, name: str, absent: Optional[str] = None) -> str:
+    def text(self, name: str, absent: str | None = None) -> str:
         """``absent`` is taken where upstream's agents have no such field."""
         value = self._fields.get(name, absent)
         return value if isinstance(value, str) else self.invalid(name, "a string")
 
-    def optional_text(self, name: str) -> Optional[str]:
+    def optional_text(self, name: str) -> str | None:
         """None for an empty text, too: that is how some agents say that there is none."""
         return None if self._fields.get(name) is None else self.text(name) or None
 
@@ -28,16 +28,14 @@ class Answer:
         """A text that is not empty."""
         return self.text(name) or self.invalid(name, "filled in")
 
-    def hex(self, name: str, length: Optional[int] = None) -> str:
+    def hex(self, name: str, length: int | None = None) -> str:
         digits = self._hex(name, self._fields.get(name))
         return digits if length in (None, len(digits) // 2) else self.invalid(name, f"{length} bytes")
 
-    def texts(self, name: str) -> List[str]:
-        return [
-            item if isinstance(item, str) else self.invalid(name, "a list of strings") for item in self._list(name)
-        ]
+    def texts(self, name: str) -> list[str]:
+        return [item if isinstance(item, str) else self.invalid(name, "a list of strings") for item in self._list(name)]
 
-    def hexes(self, name: str) -> List[str]:
+    def hexes(self, name: str) -> list[str]:
         return [self._hex(name, item) for item in self._list(name)]
 
     def flag(self, name: str) -> bool:
@@ -54,11 +52,11 @@ class Answer:
         value = self._fields.get(name)
         return value if type(value) is int and value > 0 else self.invalid(name, "a time")
 
-    def answers(self, name: str) -> "List[Answer]":
+    def answers(self, name: str) -> list[Answer]:
         """A list of messages; empty where it is absent."""
         return [Answer(self._call, item) for item in self._list(name)] if name in self._fields else []
 
-    def json(self, name: str) -> "Answer":
+    def json(self, name: str) -> Answer:
         """An object inside the answer, as JSON text."""
         try:
             return Answer(self._call, json.loads(self.text(name)))
@@ -70,7 +68,7 @@ class Answer:
             self.invalid(name, "hex")
         return value.lower()
 
-    def _list(self, name: str) -> List[Any]:
+    def _list(self, name: str) -> list[Any]:
         value = self._fields.get(name)
         return value if isinstance(value, list) else self.invalid(name, "a list")
 

@@ -1,20 +1,17 @@
 """The constructor and the context methods of the asynchronous clients of both APIs."""
 
-from typing import TYPE_CHECKING, Optional
+from typing import Self
 
 from ._async_connection import AsyncAgentConnection
 from ._connection import TIMEOUT
 
-if TYPE_CHECKING:
-    from typing_extensions import Self
-
 
 class AsyncClient:
-    def __init__(self, endpoint: Optional[str] = None, *, timeout: float = TIMEOUT) -> None:
+    def __init__(self, endpoint: str | None = None, *, timeout: float = TIMEOUT) -> None:
         """The arguments are those of ``DstackClient``."""
         self._agent = AsyncAgentConnection(endpoint, timeout)
 
-    async def __aenter__(self) -> "Self":
+    async def __aenter__(self) -> Self:
         return self
 
     async def __aexit__(self, *_: object) -> None:

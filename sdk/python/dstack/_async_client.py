@@ -1,4 +1,5 @@
-from typing import Any, Coroutine, Dict, List, Optional, Union
+from collections.abc import Coroutine
+from typing import Any
 
 from . import _calls as calls
 from ._async_base_client import AsyncClient
@@ -29,7 +30,7 @@ class AsyncDstackClient(AsyncClient):
         self,
         path: str = UNNAMED,
         purpose: str = "",
-        algorithm: Optional[str] = None,
+        algorithm: str | None = None,
         *,
         name: str = UNNAMED,
         root_epoch: int = CURRENT,
@@ -41,13 +42,13 @@ class AsyncDstackClient(AsyncClient):
     def get_tls_key(
         self,
         subject: str = "",
-        alt_names: Optional[List[str]] = None,
+        alt_names: list[str] | None = None,
         usage_ra_tls: bool = False,
         usage_server_auth: bool = True,
         usage_client_auth: bool = False,
         *,
-        not_before: Optional[int] = None,
-        not_after: Optional[int] = None,
+        not_before: int | None = None,
+        not_after: int | None = None,
         with_app_info: bool = False,
     ) -> Coroutine[Any, Any, TlsKey]:
         """As ``DstackClient.get_tls_key``."""
@@ -63,15 +64,15 @@ class AsyncDstackClient(AsyncClient):
         """As ``DstackClient.attestation_endpoint``. Do not await it."""
         return AttestationEndpoint(self._agent.blocking(), "/Attest", certificates)
 
-    def answer_challenge(self, challenge: Union[str, bytes, None]) -> Coroutine[Any, Any, Dict[str, str]]:
+    def answer_challenge(self, challenge: str | bytes | None) -> Coroutine[Any, Any, dict[str, str]]:
         """As ``DstackClient.answer_challenge``."""
         return Pending("answer_challenge", self._agent.run_to_end(answer_challenge(challenge, "/Attest")))
 
-    def get_quote(self, report_data: Union[str, bytes]) -> Coroutine[Any, Any, QuoteResponse]:
+    def get_quote(self, report_data: str | bytes) -> Coroutine[Any, Any, QuoteResponse]:
         """As ``DstackClient.get_quote``. Pass no caller's bytes: use ``answer_challenge``."""
         return Pending("get_quote", self._agent.run(calls.get_quote(report_data)))
 
-    def attest(self, report_data: Union[str, bytes]) -> Coroutine[Any, Any, AttestResponse]:
+    def attest(self, report_data: str | bytes) -> Coroutine[Any, Any, AttestResponse]:
         """As ``DstackClient.attest``. Pass no caller's bytes: use ``answer_challenge``."""
         return Pending("attest", self._agent.run(calls.attest(report_data)))
 
@@ -81,16 +82,16 @@ class AsyncDstackClient(AsyncClient):
     def gpu_info(self) -> Coroutine[Any, Any, GpuInfoResponse]:
         return Pending("gpu_info", self._agent.run(calls.gpu_info()))
 
-    def emit_event(self, event: str, payload: Union[str, bytes]) -> Coroutine[Any, Any, None]:
+    def emit_event(self, event: str, payload: str | bytes) -> Coroutine[Any, Any, None]:
         """As ``DstackClient.emit_event``."""
         return Pending("emit_event", self._agent.run(calls.emit_event(event, payload)))
 
-    def sign(self, algorithm: str, data: Union[str, bytes]) -> Coroutine[Any, Any, SignResponse]:
+    def sign(self, algorithm: str, data: str | bytes) -> Coroutine[Any, Any, SignResponse]:
         """As ``DstackClient.sign``."""
         return Pending("sign", self._agent.run(calls.sign(algorithm, data)))
 
     def verify(
-        self, algorithm: str, data: Union[str, bytes], signature: Union[str, bytes], public_key: Union[str, bytes]
+        self, algorithm: str, data: str | bytes, signature: str | bytes, public_key: str | bytes
     ) -> Coroutine[Any, Any, VerifyResponse]:
         """As ``DstackClient.verify``."""
         return Pending("verify", self._agent.run(calls.verify(algorithm, data, signature, public_key)))

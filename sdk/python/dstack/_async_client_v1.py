@@ -1,4 +1,5 @@
-from typing import Any, Coroutine, Dict, List, Optional, Union
+from collections.abc import Coroutine
+from typing import Any
 
 from . import _calls as calls
 from . import _calls_v1 as calls_v1
@@ -27,13 +28,13 @@ class AsyncDstackClientV1(AsyncClient):
     def issue_cert(
         self,
         subject: str = "",
-        alt_names: Optional[List[str]] = None,
+        alt_names: list[str] | None = None,
         usage_ra_tls: bool = False,
         usage_server_auth: bool = True,
         usage_client_auth: bool = False,
         *,
-        not_before: Optional[int] = None,
-        not_after: Optional[int] = None,
+        not_before: int | None = None,
+        not_after: int | None = None,
         with_app_info: bool = False,
     ) -> Coroutine[Any, Any, TlsKey]:
         """As ``DstackClientV1.issue_cert``."""
@@ -45,17 +46,17 @@ class AsyncDstackClientV1(AsyncClient):
         """As ``DstackClient.attestation_endpoint``. Do not await it."""
         return AttestationEndpoint(self._agent.blocking(), "/v1/Attest", certificates)
 
-    def answer_challenge(self, challenge: Union[str, bytes, None]) -> Coroutine[Any, Any, Dict[str, str]]:
+    def answer_challenge(self, challenge: str | bytes | None) -> Coroutine[Any, Any, dict[str, str]]:
         """As ``DstackClientV1.answer_challenge``."""
         return Pending("answer_challenge", self._agent.run_to_end(answer_challenge(challenge, "/v1/Attest")))
 
     def attest(
-        self, report_data: Union[str, bytes], *, include_boottime_gpu_evidence: bool = False
+        self, report_data: str | bytes, *, include_boottime_gpu_evidence: bool = False
     ) -> Coroutine[Any, Any, AttestResponseV1]:
         """As ``DstackClientV1.attest``. Pass no caller's bytes: use ``answer_challenge``."""
         return Pending("attest", self._agent.run(calls_v1.attest(report_data, include_boottime_gpu_evidence)))
 
-    def attest_gpu(self, nonce: bytes) -> Coroutine[Any, Any, List[GpuEvidence]]:
+    def attest_gpu(self, nonce: bytes) -> Coroutine[Any, Any, list[GpuEvidence]]:
         """As ``DstackClientV1.attest_gpu``."""
         return Pending("attest_gpu", self._agent.run(calls_v1.attest_gpu(nonce)))
 

@@ -8,13 +8,13 @@ from contextlib import closing
 from http import HTTPStatus
 from http.client import HTTPConnection, HTTPException, HTTPResponse, IncompleteRead, LineTooLong
 from types import SimpleNamespace
-from typing import Any, Tuple, cast
+from typing import Any, cast
 from urllib.parse import urlsplit
 
 from ._address import agent_address, explain_failure, is_url
 from ._connection import CHUNK, MAX_ANSWER, AgentConnection, Connection, check_size, timed_out, write_request
 from ._error import DstackError
-from ._exchange import Call, Reply, Request, T
+from ._exchange import Call, Reply, Request
 
 #: As many as ``http.client`` takes.
 MAX_HEADERS = 100
@@ -23,7 +23,7 @@ QUEUE_PAUSE = 0.02
 
 
 class AsyncAgentConnection(Connection):
-    async def run(self, call: Call[T]) -> T:
+    async def run[T](self, call: Call[T]) -> T:
         with closing(call):
             try:
                 request = next(call)
@@ -41,15 +41,16 @@ class AsyncAgentConnection(Connection):
         """The same connection for a thread."""
         return AgentConnection(self._endpoint, self._timeout)
 
-    async def run_to_end(self, call: Call[T]) -> T:
+    async def run_to_end[T](self, call: Call[T]) -> T:
         """The agent goes on with a cancelled call, so a call that holds one of a few places must go on too."""
         return await asyncio.shield(self.run(call))
 
 
 async def _post(address: str, request: Request, timeout: float) -> Reply:
     try:
-        return await asyncio.wait_for(_exchange(address, request), timeout)
-    except (asyncio.TimeoutError, socket.timeout):
+        async with asyncio.timeout(timeout):
+            return await _exchange(address, request)
+    except TimeoutError:
         raise timed_out(request, timeout) from None
     except (OSError, HTTPException, ValueError) as cause:
         raise DstackError("UNREACHABLE", explain_failure(address, cause)) from cause
@@ -80,7 +81,7 @@ def _encode(address: str, request: Request) -> bytes:
     return bytes(encoded)
 
 
-async def _connect(address: str) -> Tuple[asyncio.StreamReader, asyncio.StreamWriter]:
+async def _connect(address: str) -> tuple[asyncio.StreamReader, asyncio.StreamWriter]:
     if is_url(address):
         url = urlsplit(address)
         is_tls = url.scheme == "https"

@@ -2,9 +2,10 @@
 
 import asyncio
 import os
+from collections.abc import Awaitable, Callable, Iterable, MutableMapping
 from concurrent.futures import Future
 from contextlib import suppress
-from typing import Any, Awaitable, Callable, Dict, Iterable, MutableMapping, NamedTuple, Optional, Set, Tuple, Union
+from typing import Any, NamedTuple
 
 from ._connection import AgentConnection
 from ._endpoint_evidence import Body, EndpointEvidence, body_of
@@ -12,12 +13,12 @@ from ._endpoint_query import read_query
 from ._error import DstackError
 from ._warnings import warn_once
 
-Path = Union[str, "os.PathLike[str]"]
-Certificates = Union[Path, Iterable[Path], None]
-Message = MutableMapping[str, Any]
-Receive = Callable[[], Awaitable[Message]]
-Send = Callable[[Message], Awaitable[None]]
-Reply = Tuple[int, Dict[str, str], Body]
+type Path = str | os.PathLike[str]
+type Certificates = Path | Iterable[Path] | None
+type Message = MutableMapping[str, Any]
+type Receive = Callable[[], Awaitable[Message]]
+type Send = Callable[[Message], Awaitable[None]]
+type Reply = tuple[int, dict[str, str], Body]
 
 #: Evidence is public, so a verifier page on another site may read it, and the errors too.
 HEADERS = {
@@ -33,7 +34,7 @@ MAX_WARNINGS = 64
 
 class EndpointResponse(NamedTuple):
     status: int
-    headers: Dict[str, str]
+    headers: dict[str, str]
     body: bytes
 
 
@@ -44,7 +45,7 @@ class AttestationEndpoint:
     """
 
     def __init__(self, agent: AgentConnection, path: str, certificates: Certificates) -> None:
-        self._warned: Set[str] = set()
+        self._warned: set[str] = set()
         self._evidence = EndpointEvidence(agent, path, _read_certificates(certificates), self._warn)
 
     async def __call__(self, scope: Message, receive: Receive, send: Send) -> None:
@@ -56,7 +57,7 @@ class AttestationEndpoint:
         elif scope["type"] == "http":
             await self._serve(scope, receive, send)
 
-    def respond(self, query: Union[str, bytes], address: Optional[str] = "", method: str = "GET") -> EndpointResponse:
+    def respond(self, query: str | bytes, address: str | None = "", method: str = "GET") -> EndpointResponse:
         """The same for a server with a thread for each request. **It blocks**, so never call it in an event loop.
 
         ``query`` is the text behind the ``?``, and ``address`` is the IP address of the connection's other end.
@@ -77,7 +78,7 @@ class AttestationEndpoint:
             await send({"type": "http.response.start", "status": status, "headers": encoded})
             await send({"type": "http.response.body", "body": shared + own})
 
-    def _begin(self, method: str, query: str, address: str) -> "Optional[Future[Body]]":
+    def _begin(self, method: str, query: str, address: str) -> Future[Body] | None:
         """None for a method that gets no evidence."""
         if method not in ("GET", "HEAD"):
             return None
@@ -88,7 +89,7 @@ class AttestationEndpoint:
             refusal.set_exception(error)
             return refusal
 
-    def _reply(self, method: str, answer: "Optional[Future[Body]]") -> Reply:
+    def _reply(self, method: str, answer: Future[Body] | None) -> Reply:
         if method == "OPTIONS":
             return 204, {**HEADERS, "allow": METHODS, "access-control-allow-headers": "*"}, (b"", b"")
         if answer is None:
@@ -108,13 +109,13 @@ class AttestationEndpoint:
         body = body_of({"error": "this site has no evidence now: try again in a second", "code": code})
         return 503, {"retry-after": "1"}, body
 
-    def _warn(self, problem: str, kind: Optional[str] = None) -> None:
+    def _warn(self, problem: str, kind: str | None = None) -> None:
         if (kind or problem) not in self._warned and len(self._warned) < MAX_WARNINGS:
             self._warned.add(kind or problem)
             warn_once(f"the attestation endpoint: {problem}")
 
 
-async def _comes_before_hang_up(answer: "Future[Body]", receive: Receive) -> bool:
+async def _comes_before_hang_up(answer: Future[Body], receive: Receive) -> bool:
     if answer.done():
         return True
     loop, ended = asyncio.get_running_loop(), asyncio.Event()
@@ -140,7 +141,7 @@ async def _comes_before_hang_up(answer: "Future[Body]", receive: Receive) -> boo
     return not answer.cancelled()
 
 
-def _read_certificates(certificates: Certificates) -> "list[str]":
+def _read_certificates(certificates: Certificates) -> list[str]:
     given = [] if certificates is None else certificates
     paths = [os.fspath(path) for path in ([given] if isinstance(given, (str, bytes, os.PathLike)) else given)]
     # The message must not repeat the value, which may be a private key.

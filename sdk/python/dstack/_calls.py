@@ -2,7 +2,6 @@
 
 from contextlib import suppress
 from numbers import Number
-from typing import Dict, List, Optional, Union
 
 from ._answer import Answer
 from ._error import DstackError
@@ -27,7 +26,7 @@ NEEDS_AGENT = "named epochs need the agent of dstack-node"
 
 
 def get_key(
-    path: str, purpose: str, algorithm: Optional[str], name: str, root_epoch: int, app_epoch: int
+    path: str, purpose: str, algorithm: str | None, name: str, root_epoch: int, app_epoch: int
 ) -> Call[DerivedKey]:
     """This is no generator itself, so that an asynchronous client refuses a missing value at the caller's line."""
     if path is not UNNAMED and name is not UNNAMED and name != path:
@@ -43,7 +42,7 @@ def get_key(
     return _ask_for_key(request, named_epochs(root_epoch, app_epoch))
 
 
-def _ask_for_key(request: Dict[str, str], epochs: Dict[str, int]) -> Call[DerivedKey]:
+def _ask_for_key(request: dict[str, str], epochs: dict[str, int]) -> Call[DerivedKey]:
     if not epochs:
         return _key((yield from ask("/GetKey", {**request, "with_epochs": True})))
     key = _key((yield from ask("/GetKey", {**request, **epochs})))
@@ -56,12 +55,12 @@ def _ask_for_key(request: Dict[str, str], epochs: Dict[str, int]) -> Call[Derive
 def certificate(
     path: str,
     subject: str,
-    alt_names: Optional[List[str]],
+    alt_names: list[str] | None,
     usage_ra_tls: bool,
     usage_server_auth: bool,
     usage_client_auth: bool,
-    not_before: Optional[int],
-    not_after: Optional[int],
+    not_before: int | None,
+    not_after: int | None,
     with_app_info: bool,
 ) -> Call[TlsKey]:
     """Shared by both generations of the API."""
@@ -90,12 +89,12 @@ def get_token(audience: str) -> Call[Token]:
     return read_token(answer)
 
 
-def get_quote(report_data: Union[str, bytes]) -> Call[QuoteResponse]:
+def get_quote(report_data: str | bytes) -> Call[QuoteResponse]:
     sent = to_hex("report_data", report_data)
     return read_quote((yield from ask("/GetQuote", {"report_data": sent})), sent)
 
 
-def attest(report_data: Union[str, bytes]) -> Call[AttestResponse]:
+def attest(report_data: str | bytes) -> Call[AttestResponse]:
     sent = to_hex("report_data", report_data)
     answer = yield from ask("/Attest", {"report_data": sent})
     return AttestResponse(read_evidence(answer, "attestation", sent))
@@ -125,18 +124,16 @@ def gpu_info() -> Call[GpuInfoResponse]:
     return GpuInfoResponse(answer.text("attestation"))
 
 
-def emit_event(event: str, payload: Union[str, bytes]) -> Call[None]:
+def emit_event(event: str, payload: str | bytes) -> Call[None]:
     yield from ask("/EmitEvent", {"event": event, "payload": to_hex("payload", payload)})
 
 
-def sign(algorithm: str, data: Union[str, bytes]) -> Call[SignResponse]:
+def sign(algorithm: str, data: str | bytes) -> Call[SignResponse]:
     answer = yield from ask("/Sign", {"algorithm": algorithm, "data": to_hex("data", data)})
     return read_signature(answer, algorithm)
 
 
-def verify(
-    algorithm: str, data: Union[str, bytes], signature: Union[str, bytes], public_key: Union[str, bytes]
-) -> Call[VerifyResponse]:
+def verify(algorithm: str, data: str | bytes, signature: str | bytes, public_key: str | bytes) -> Call[VerifyResponse]:
     message = {"algorithm": algorithm, "data": to_hex("data", data)}
     for name, value in (("signature", signature), ("public_key", public_key)):
         message[name] = value if isinstance(value, str) else to_hex(name, value)
@@ -164,7 +161,7 @@ def is_reachable() -> Call[bool]:
     return False
 
 
-def to_hex(name: str, data: Union[str, bytes]) -> str:
+def to_hex(name: str, data: str | bytes) -> str:
     """Text is taken as UTF-8."""
     if isinstance(data, str):
         return data.encode().hex()

@@ -1,7 +1,5 @@
 """The requests of the v1 API and the reading of their answers, for its blocking and asynchronous clients."""
 
-from typing import Dict, List, Union
-
 from ._calls import to_hex
 from ._error import DstackError
 from ._exchange import Call, ask
@@ -17,7 +15,7 @@ def get_key(domain: str, algorithm: str, root_epoch: int, app_epoch: int) -> Cal
     return _ask_for_key(domain, algorithm, named_epochs(root_epoch, app_epoch))
 
 
-def _ask_for_key(domain: str, algorithm: str, epochs: Dict[str, int]) -> Call[DerivedKeyV1]:
+def _ask_for_key(domain: str, algorithm: str, epochs: dict[str, int]) -> Call[DerivedKeyV1]:
     answer = yield from ask("/v1/GetKey", {"domain": domain, "algorithm": algorithm, **epochs})
     key = DerivedKeyV1(bytes.fromhex(answer.hex("key", 32)), answer.hexes("signature_chain"))
     key.public_key = read_public_key(answer, algorithm)
@@ -28,7 +26,7 @@ def _ask_for_key(domain: str, algorithm: str, epochs: Dict[str, int]) -> Call[De
     return key
 
 
-def attest(report_data: Union[str, bytes], include_boottime_gpu_evidence: bool) -> Call[AttestResponseV1]:
+def attest(report_data: str | bytes, include_boottime_gpu_evidence: bool) -> Call[AttestResponseV1]:
     sent = to_hex("report_data", report_data)
     message = {"report_data": sent, "include_boottime_gpu_evidence": include_boottime_gpu_evidence}
     answer = yield from ask("/v1/Attest", message)
@@ -36,7 +34,7 @@ def attest(report_data: Union[str, bytes], include_boottime_gpu_evidence: bool) 
     return AttestResponseV1(read_evidence(answer, "attestation", sent), evidence)
 
 
-def attest_gpu(nonce: bytes) -> Call[List[GpuEvidence]]:
+def attest_gpu(nonce: bytes) -> Call[list[GpuEvidence]]:
     sent = to_hex("nonce", nonce)
     answer = yield from ask("/v1/AttestGpu", {"nonce": sent})
     bundles = [read_gpu_evidence(bundle, sent) for bundle in answer.answers("bundles")]

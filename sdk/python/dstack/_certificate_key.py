@@ -4,7 +4,7 @@ import base64
 import binascii
 import hashlib
 import re
-from typing import List, NamedTuple, Optional
+from typing import NamedTuple
 
 BOOLEAN, SEQUENCE, VERSION, EXTENSIONS = 0x01, 0x30, 0xA0, 0xA3
 BASIC_CONSTRAINTS, SUBJECT_ALT_NAME = bytes.fromhex("0603551d13"), bytes.fromhex("0603551d11")
@@ -24,7 +24,7 @@ class Element(NamedTuple):
 NOTHING = Element(0, b"", b"")
 
 
-def certificate_key(file: bytes) -> Optional[bytes]:
+def certificate_key(file: bytes) -> bytes | None:
     """The SHA-256 of the SPKI of the first certificate, in PEM or DER.
 
     None without a whole certificate, and for that of a CA which has no subject alternative name.
@@ -63,9 +63,9 @@ def _element_at(data: bytes) -> Element:
     return NOTHING if end > len(data) else Element(data[0], data[:end], data[start:end])
 
 
-def _elements_of(parent: Element) -> List[Element]:
+def _elements_of(parent: Element) -> list[Element]:
     """Empty unless elements fill the content exactly."""
-    elements: List[Element] = []
+    elements: list[Element] = []
     rest = parent.content
     while rest:
         element = _element_at(rest)

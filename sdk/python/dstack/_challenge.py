@@ -3,7 +3,7 @@
 import hashlib
 import re
 import threading
-from typing import Callable
+from collections.abc import Callable
 
 from ._error import DstackError
 from ._exchange import Call, ask
@@ -16,7 +16,7 @@ MAX_IN_FLIGHT = 4
 _places = threading.BoundedSemaphore(MAX_IN_FLIGHT)
 
 
-def answer_challenge(challenge: object, path: str) -> "Call[dict[str, str]]":
+def answer_challenge(challenge: object, path: str) -> Call[dict[str, str]]:
     given = read_challenge(challenge)
     give_back = take_place()
     try:
@@ -32,7 +32,7 @@ def take_place() -> Callable[[], None]:
     return _places.release
 
 
-def attest_challenge(given: bytes, path: str) -> "Call[dict[str, str]]":
+def attest_challenge(given: bytes, path: str) -> Call[dict[str, str]]:
     sent, other = (hashlib.sha512(tag + given).hexdigest() for tag in (b"dstack-challenge:", b"app-data:"))
     # A socket with fewer rights needs the challenge, and upstream's agent reads only its hash.
     answer = yield from ask(path, {"challenge": given.hex(), "report_data": sent})

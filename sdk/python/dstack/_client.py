@@ -1,5 +1,3 @@
-from typing import Dict, List, Optional, Union
-
 from . import _calls as calls
 from ._attestation_endpoint import AttestationEndpoint, Certificates
 from ._base_client import BlockingClient
@@ -27,7 +25,7 @@ class DstackClient(BlockingClient):
         self,
         path: str = UNNAMED,
         purpose: str = "",
-        algorithm: Optional[str] = None,
+        algorithm: str | None = None,
         *,
         name: str = UNNAMED,
         root_epoch: int = CURRENT,
@@ -50,13 +48,13 @@ class DstackClient(BlockingClient):
     def get_tls_key(
         self,
         subject: str = "",
-        alt_names: Optional[List[str]] = None,
+        alt_names: list[str] | None = None,
         usage_ra_tls: bool = False,
         usage_server_auth: bool = True,
         usage_client_auth: bool = False,
         *,
-        not_before: Optional[int] = None,
-        not_after: Optional[int] = None,
+        not_before: int | None = None,
+        not_after: int | None = None,
         with_app_info: bool = False,
     ) -> TlsKey:
         """A new random P-256 key and a certificate for it, signed by the application's CA.
@@ -88,7 +86,7 @@ class DstackClient(BlockingClient):
         """
         return AttestationEndpoint(self._agent, "/Attest", certificates)
 
-    def answer_challenge(self, challenge: Union[str, bytes, None]) -> Dict[str, str]:
+    def answer_challenge(self, challenge: str | bytes | None) -> dict[str, str]:
         """The answer to ``GET /attestation?challenge=…``, to be sent as JSON. No input gets the caller a key.
 
         It works on any platform. The evidence is over SHA-512 of "dstack-challenge:" and the challenge. So attest no
@@ -100,7 +98,7 @@ class DstackClient(BlockingClient):
         """
         return self._agent.run(answer_challenge(challenge, "/Attest"))
 
-    def get_quote(self, report_data: Union[str, bytes]) -> QuoteResponse:
+    def get_quote(self, report_data: str | bytes) -> QuoteResponse:
         """A quote of Intel TDX over at most 64 bytes, padded with zeros.
 
         On other platforms the quote is empty, and the call warns: use ``attest`` there.
@@ -110,7 +108,7 @@ class DstackClient(BlockingClient):
         """
         return self._agent.run(calls.get_quote(report_data))
 
-    def attest(self, report_data: Union[str, bytes]) -> AttestResponse:
+    def attest(self, report_data: str | bytes) -> AttestResponse:
         """Evidence over at most 64 bytes, padded with zeros, on any platform.
 
         Pass no caller's bytes, which get the caller a certificate, and on SEV-SNP the keys. Use
@@ -124,11 +122,11 @@ class DstackClient(BlockingClient):
     def gpu_info(self) -> GpuInfoResponse:
         return self._agent.run(calls.gpu_info())
 
-    def emit_event(self, event: str, payload: Union[str, bytes]) -> None:
+    def emit_event(self, event: str, payload: str | bytes) -> None:
         """Measures an event into RTMR3, for the life of the instance. Agents of dstack 0.6 refuse this."""
         self._agent.run(calls.emit_event(event, payload))
 
-    def sign(self, algorithm: str, data: Union[str, bytes]) -> SignResponse:
+    def sign(self, algorithm: str, data: str | bytes) -> SignResponse:
         """Signs with the application's key of the path "vms". ``get_key("vms")`` returns that private key.
 
         :param algorithm: ``ed25519``, ``secp256k1``, or ``secp256k1_prehashed`` for a digest of 32 bytes
@@ -136,7 +134,7 @@ class DstackClient(BlockingClient):
         return self._agent.run(calls.sign(algorithm, data))
 
     def verify(
-        self, algorithm: str, data: Union[str, bytes], signature: Union[str, bytes], public_key: Union[str, bytes]
+        self, algorithm: str, data: str | bytes, signature: str | bytes, public_key: str | bytes
     ) -> VerifyResponse:
         """Checks a signature under a public key, both as bytes or in hex. It does not say whose key that is.
 

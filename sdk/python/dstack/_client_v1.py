@@ -1,5 +1,3 @@
-from typing import Dict, List, Optional, Union
-
 from . import _calls as calls
 from . import _calls_v1 as calls_v1
 from ._attestation_endpoint import AttestationEndpoint, Certificates
@@ -33,13 +31,13 @@ class DstackClientV1(BlockingClient):
     def issue_cert(
         self,
         subject: str = "",
-        alt_names: Optional[List[str]] = None,
+        alt_names: list[str] | None = None,
         usage_ra_tls: bool = False,
         usage_server_auth: bool = True,
         usage_client_auth: bool = False,
         *,
-        not_before: Optional[int] = None,
-        not_after: Optional[int] = None,
+        not_before: int | None = None,
+        not_after: int | None = None,
         with_app_info: bool = False,
     ) -> TlsKey:
         """A new random P-256 key and a certificate for it. The arguments are those of ``DstackClient.get_tls_key``."""
@@ -51,13 +49,11 @@ class DstackClientV1(BlockingClient):
         """As ``DstackClient.attestation_endpoint``."""
         return AttestationEndpoint(self._agent, "/v1/Attest", certificates)
 
-    def answer_challenge(self, challenge: Union[str, bytes, None]) -> Dict[str, str]:
+    def answer_challenge(self, challenge: str | bytes | None) -> dict[str, str]:
         """The answer to ``GET /attestation?challenge=…``, as that of ``DstackClient.answer_challenge``."""
         return self._agent.run(answer_challenge(challenge, "/v1/Attest"))
 
-    def attest(
-        self, report_data: Union[str, bytes], *, include_boottime_gpu_evidence: bool = False
-    ) -> AttestResponseV1:
+    def attest(self, report_data: str | bytes, *, include_boottime_gpu_evidence: bool = False) -> AttestResponseV1:
         """Evidence over at most 64 bytes, padded with zeros, on any platform.
 
         Pass no caller's bytes, which get the caller a certificate, and on SEV-SNP the keys. Use
@@ -65,7 +61,7 @@ class DstackClientV1(BlockingClient):
         """
         return self._agent.run(calls_v1.attest(report_data, include_boottime_gpu_evidence))
 
-    def attest_gpu(self, nonce: bytes) -> List[GpuEvidence]:
+    def attest_gpu(self, nonce: bytes) -> list[GpuEvidence]:
         """Fresh evidence of the GPUs over a nonce of 32 bytes."""
         return self._agent.run(calls_v1.attest_gpu(nonce))
 

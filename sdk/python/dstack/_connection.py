@@ -4,12 +4,12 @@ import socket
 import time
 from contextlib import closing
 from http.client import HTTPConnection, HTTPException, HTTPSConnection
-from typing import Optional, cast
+from typing import cast
 from urllib.parse import urlsplit
 
 from ._address import agent_address, explain_failure, is_url
 from ._error import DstackError
-from ._exchange import Call, Reply, Request, T
+from ._exchange import Call, Reply, Request
 
 #: Seconds. Evidence takes the hardware up to a few.
 TIMEOUT = 30.0
@@ -19,7 +19,7 @@ CHUNK = 64 * 1024
 
 
 class Connection:
-    def __init__(self, endpoint: Optional[str], timeout: float) -> None:
+    def __init__(self, endpoint: str | None, timeout: float) -> None:
         if endpoint and not isinstance(endpoint, str):
             raise TypeError(f"endpoint must be str, the path of a socket or a URL, not {type(endpoint).__name__}")
         self._endpoint = endpoint
@@ -30,7 +30,7 @@ class Connection:
 
 
 class AgentConnection(Connection):
-    def run(self, call: Call[T]) -> T:
+    def run[T](self, call: Call[T]) -> T:
         with closing(call):
             try:
                 request = next(call)
@@ -73,8 +73,8 @@ def _post(address: str, request: Request, timeout: float) -> Reply:
             body += chunk
             check_size(len(body))
             if time.monotonic() > deadline:
-                raise socket.timeout
-    except socket.timeout:
+                raise TimeoutError
+    except TimeoutError:
         raise timed_out(request, timeout) from None
     except (OSError, HTTPException) as cause:
         raise DstackError("UNREACHABLE", explain_failure(address, cause)) from cause

@@ -8,8 +8,8 @@ import math
 import os
 import threading
 import time
+from collections.abc import Callable, Sequence
 from concurrent.futures import Future
-from typing import Callable, Dict, Optional, Sequence, Tuple
 
 from ._challenge import attest_challenge, take_place
 from ._connection import AgentConnection
@@ -22,7 +22,7 @@ from ._site_keys import SiteKeys, Warn
 from ._site_statement import SiteStatement, is_site_challenge
 
 #: JSON in two parts. The first is large, and many responses share it.
-Body = Tuple[bytes, bytes]
+type Body = tuple[bytes, bytes]
 
 RECENT_SECONDS = 60
 #: A socket that has refused the statement is not asked again for so long.
@@ -49,9 +49,9 @@ class EndpointEvidence:
         self._batches: SiteBatches[Body] = SiteBatches(self._answer_batch)
         self._refused_at = -math.inf
         self._lock = threading.Lock()
-        self._recent: Optional[tuple[float, Future[Body]]] = None
+        self._recent: tuple[float, Future[Body]] | None = None
 
-    def answer(self, question: Question, address: str) -> "Future[Body]":
+    def answer(self, question: Question, address: str) -> Future[Body]:
         """Does not block. To cancel the result is to leave."""
         challenge, gpus = question
         if challenge is None:
@@ -67,10 +67,10 @@ class EndpointEvidence:
             return self._batches.join(challenge, address)
         return caller
 
-    def _answer_alone(self, caller: "Future[Body]", challenge: bytes) -> None:
+    def _answer_alone(self, caller: Future[Body], challenge: bytes) -> None:
         _in_one_place(caller, lambda: body_of(self._agent.run(attest_challenge(challenge, self._path))))
 
-    def _answer_without_statement(self, caller: "Future[Body]", challenge: bytes) -> None:
+    def _answer_without_statement(self, caller: Future[Body], challenge: bytes) -> None:
         if self._names_keys:
             fail(caller, DstackError("KEYS_NOT_ATTESTED", NO_KEYS))
         else:
@@ -79,7 +79,7 @@ class EndpointEvidence:
     def _is_refused(self) -> bool:
         return time.monotonic() - self._refused_at < REFUSED_SECONDS
 
-    def _answer_batch(self, callers: "Dict[Future[Body], bytes]") -> None:
+    def _answer_batch(self, callers: dict[Future[Body], bytes]) -> None:
         statement = SiteStatement(self._keys.read(self._warn), list(callers.values()))
         evidence = None if self._is_refused() else self._attest_statement(statement.report_data)
         for index, (caller, challenge) in enumerate(callers.items()):
@@ -88,7 +88,7 @@ class EndpointEvidence:
             else:
                 succeed(caller, (evidence, b'"site":%s}\n' % _json(statement.site_of(index))))
 
-    def _attest_statement(self, report_data: str) -> Optional[bytes]:
+    def _attest_statement(self, report_data: str) -> bytes | None:
         """None on a socket without ``GetKey``, which attests no 64 bytes of its caller's choice."""
         try:
             answer = self._agent.run(ask(self._path, {"report_data": report_data}))
@@ -102,7 +102,7 @@ class EndpointEvidence:
             answer.invalid("attestation", "evidence over the statement")
         return _opening(evidence)
 
-    def _answer_with_recent(self) -> "Future[Body]":
+    def _answer_with_recent(self) -> Future[Body]:
         with self._lock:
             if self._recent is None or not _is_usable(*self._recent):
                 self._recent = (time.monotonic(), Future())
@@ -142,11 +142,11 @@ class EndpointEvidence:
         return body_of({"attestation": answer.filled("attestation"), **bundles})
 
 
-def _is_usable(begun_at: float, evidence: "Future[Body]") -> bool:
+def _is_usable(begun_at: float, evidence: Future[Body]) -> bool:
     return time.monotonic() - begun_at < RECENT_SECONDS and not (evidence.done() and evidence.exception())
 
 
-def _in_one_place(caller: "Future[Body]", make: Callable[[], Body]) -> None:
+def _in_one_place(caller: Future[Body], make: Callable[[], Body]) -> None:
     """The agent goes on after a caller has left, so the place stays taken until the call ends."""
     try:
         give_back = take_place()
@@ -155,7 +155,7 @@ def _in_one_place(caller: "Future[Body]", make: Callable[[], Body]) -> None:
     return _in_thread(caller, make, give_back)
 
 
-def _in_thread(caller: "Future[Body]", make: Callable[[], Body], end: Callable[[], None] = lambda: None) -> None:
+def _in_thread(caller: Future[Body], make: Callable[[], Body], end: Callable[[], None] = lambda: None) -> None:
     def work() -> None:
         try:
             body = make()

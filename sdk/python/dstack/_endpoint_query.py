@@ -1,7 +1,7 @@
 """What a stranger asks of ``GET /attestation``."""
 
 import re
-from typing import NamedTuple, Optional
+from typing import NamedTuple
 from urllib.parse import parse_qs
 
 from ._challenge import ASK_FOR_CHALLENGE, read_challenge
@@ -13,7 +13,7 @@ GPU_CHALLENGE_BYTES = 32
 
 
 class Question(NamedTuple):
-    challenge: Optional[bytes]
+    challenge: bytes | None
     gpus: bool
 
 

@@ -1,6 +1,3 @@
-from typing import Optional
-
-
 class DstackError(Exception):
     """A failed call. The text says what to do about it.
 
@@ -9,7 +6,7 @@ class DstackError(Exception):
     with which the KMS refused the agent, such as ``MEASUREMENT_NOT_FOUND``, or None if the agent names none.
     """
 
-    def __init__(self, code: str, message: str, kms_code: Optional[str] = None) -> None:
+    def __init__(self, code: str, message: str, kms_code: str | None = None) -> None:
         super().__init__(code, message)
         self.code = code
         self.kms_code = kms_code

@@ -4,8 +4,9 @@ A call is a generator. It yields each request, and gets the reply or the ``Dstac
 """
 
 import json
+from collections.abc import Generator, Mapping
 from contextlib import suppress
-from typing import Any, Dict, Generator, Mapping, NamedTuple, Optional, TypeVar
+from typing import Any, NamedTuple
 
 from ._address import USE_SOCKET
 from ._answer import Answer
@@ -16,7 +17,7 @@ class Request(NamedTuple):
     path: str
     body: bytes
     #: Seconds. None stands for the timeout of the client.
-    timeout: Optional[float]
+    timeout: float | None
 
 
 class Reply:
@@ -27,11 +28,10 @@ class Reply:
         self.body = body
 
 
-T = TypeVar("T")
-Call = Generator[Request, Reply, T]
+type Call[T] = Generator[Request, Reply, T]
 
 
-def ask(path: str, message: Mapping[str, Any], timeout: Optional[float] = None) -> Call[Answer]:
+def ask(path: str, message: Mapping[str, Any], timeout: float | None = None) -> Call[Answer]:
     """One method, such as ``/GetKey``. Fields that are ``None`` are not sent."""
     body = json.dumps({name: value for name, value in message.items() if value is not None})
     request = Request(path, body.encode(), timeout)
@@ -52,13 +52,13 @@ def ask(path: str, message: Mapping[str, Any], timeout: Optional[float] = None) 
         raise DstackError("INVALID_ANSWER", problem) from None
     if reply.status == 200:
         return Answer(path, fields)
-    refusal: Dict[str, Any] = fields if isinstance(fields, dict) else {}
+    refusal: dict[str, Any] = fields if isinstance(fields, dict) else {}
     said = {name: value for name, value in refusal.items() if isinstance(value, str)}
     problem = said.get("error", f"{path}: status {reply.status}")
     raise DstackError(said.get("code", "REFUSED"), problem, said.get("kms_code") or None)
 
 
-def _explain_404(path: str, timeout: Optional[float]) -> Call[str]:
+def _explain_404(path: str, timeout: float | None) -> Call[str]:
     """On its socket, no agent answers 404 for a path without a version."""
     with suppress(DstackError):
         if not path.startswith("/v1/") or (yield Request("/Version", b"{}", timeout)).status == 404:

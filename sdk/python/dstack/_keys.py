@@ -1,6 +1,7 @@
 import base64
 import re
-from typing import List, NoReturn, Optional, Sequence, Union
+from collections.abc import Sequence
+from typing import NoReturn, Self
 
 from ._secret import digest, fingerprint, text_error
 
@@ -13,13 +14,13 @@ class DerivedKey(bytes):
 
     #: Two signatures of 65 bytes, in hex: the application's key over purpose and public key, then the KMS root over the
     #: application's key. The second one is empty where no KMS gave the keys.
-    signature_chain: List[str]
+    signature_chain: list[str]
     #: With ``app_epoch``, it gives this key again after a rotation. If the agent did not tell them, the key lacks both
     #: attributes.
     root_epoch: int
     app_epoch: int
 
-    def __new__(cls, key: bytes, signature_chain: Sequence[str] = ()) -> "DerivedKey":
+    def __new__(cls, key: bytes, signature_chain: Sequence[str] = ()) -> Self:
         self = super().__new__(cls, key)
         self.signature_chain = list(signature_chain)
         return self
@@ -32,7 +33,7 @@ class DerivedKey(bytes):
     def decode_key(self) -> bytes:
         return bytes(self)
 
-    def decode_signature_chain(self) -> List[bytes]:
+    def decode_signature_chain(self) -> list[bytes]:
         return [bytes.fromhex(signature) for signature in self.signature_chain]
 
     def __repr__(self) -> str:
@@ -76,13 +77,13 @@ class Token:
 class TlsKey:
     """A private key and its certificates."""
 
-    def __init__(self, key: str, certificate_chain: List[str]) -> None:
+    def __init__(self, key: str, certificate_chain: list[str]) -> None:
         #: P-256 private key, PKCS#8 PEM.
         self.key = key
         #: Certificates in PEM, leaf first, root last.
         self.certificate_chain = certificate_chain
 
-    def as_uint8array(self, max_length: Optional[int] = None) -> bytes:
+    def as_uint8array(self, max_length: int | None = None) -> bytes:
         """The private key as PKCS#8 DER, or its first ``max_length`` bytes.
 
         Fewer than 48 bytes would be almost the same for every key, so they come from a digest of the key.
@@ -100,7 +101,7 @@ class TlsKey:
         raise text_error("its field key")
 
 
-def legacy_text(secret: Union[DerivedKey, TlsKey, Token]) -> str:
+def legacy_text(secret: DerivedKey | TlsKey | Token) -> str:
     """Returns the text that ``str(secret)`` gave up to SDK 0.1.2, to open data that was encrypted under it.
 
     The result is a secret. For new data, use ``key.hex()``.

@@ -4,7 +4,6 @@ import hashlib
 import json
 from contextlib import suppress
 from dataclasses import dataclass
-from typing import Dict, List, Optional
 
 from ._answer import Answer
 
@@ -47,10 +46,10 @@ class QuoteResponse:
     def decode_quote(self) -> bytes:
         return bytes.fromhex(self.quote)
 
-    def decode_event_log(self) -> List[EventLogEntry]:
+    def decode_event_log(self) -> list[EventLogEntry]:
         return [read_event(Answer("/GetQuote", entry)) for entry in json.loads(self.event_log)]
 
-    def replay_rtmrs(self) -> Dict[int, str]:
+    def replay_rtmrs(self) -> dict[int, str]:
         """RTMR0 to RTMR3, computed from the event log: what the quote must contain if the log is true."""
         registers = {index: bytes(48) for index in range(4)}
         with suppress(KeyError, TypeError, ValueError):
@@ -87,18 +86,18 @@ class AttestResponse:
 class TcbInfo:
     """Measurements of the machine. Without Intel TDX, ``mrtd`` and the registers are None."""
 
-    mrtd: Optional[str]
-    rtmr0: Optional[str]
-    rtmr1: Optional[str]
-    rtmr2: Optional[str]
-    rtmr3: Optional[str]
+    mrtd: str | None
+    rtmr0: str | None
+    rtmr1: str | None
+    rtmr2: str | None
+    rtmr3: str | None
     mr_aggregated: str
     os_image_hash: str
     compose_hash: str
     device_id: str
     #: The file ``app-compose.json``, to the byte.
     app_compose: str
-    event_log: List[EventLogEntry]
+    event_log: list[EventLogEntry]
 
 
 @dataclass(frozen=True)
@@ -127,13 +126,13 @@ class SignResponse:
     #: 64 bytes.
     signature: str
     #: The signature, then the two of ``DerivedKey.signature_chain``.
-    signature_chain: List[str]
+    signature_chain: list[str]
     public_key: str
 
     def decode_signature(self) -> bytes:
         return bytes.fromhex(self.signature)
 
-    def decode_signature_chain(self) -> List[bytes]:
+    def decode_signature_chain(self) -> list[bytes]:
         return [bytes.fromhex(signature) for signature in self.signature_chain]
 
     def decode_public_key(self) -> bytes:
@@ -170,7 +169,7 @@ class GpuEvidence:
 @dataclass(frozen=True)
 class AttestResponseV1(AttestResponse):
     #: Recorded at boot. Empty unless asked for, and without a GPU.
-    boottime_gpu_evidence: List[GpuEvidence]
+    boottime_gpu_evidence: list[GpuEvidence]
 
 
 @dataclass(frozen=True)

@@ -1,7 +1,7 @@
 """A missing value must select no secret (docs/reference/sdk-secrets.md)."""
 
 import re
-from typing import Any, Dict
+from typing import Any
 from urllib.parse import unquote
 
 #: An epoch that was left out has this value. None cannot say that: a stored record also gives it for a lost value.
@@ -26,7 +26,7 @@ def check_key_name(parameter: str, name: object) -> None:
         )
 
 
-def named_epochs(root_epoch: int, app_epoch: int) -> Dict[str, int]:
+def named_epochs(root_epoch: int, app_epoch: int) -> dict[str, int]:
     given = {"root_epoch": root_epoch, "app_epoch": app_epoch}
     epochs = {field: epoch for field, epoch in given.items() if epoch is not CURRENT}
     for field, epoch in epochs.items():

@@ -1,15 +1,12 @@
 """What an asynchronous client returns: a coroutine that cannot pass for its result."""
 
-import asyncio
 import inspect
 import sys
-from typing import Any, Coroutine, Generator, NoReturn, TypeVar, cast
-
-T = TypeVar("T")
-Client = TypeVar("Client", bound=type)
+from collections.abc import Coroutine, Generator
+from typing import Any, NoReturn, cast
 
 
-class Pending(Coroutine[Any, Any, T]):
+class Pending[T](Coroutine[Any, Any, T]):
     """Without ``await``, a plain coroutine gives a text that anybody can guess, and counts as a valid signature."""
 
     def __init__(self, method: str, coroutine: Coroutine[Any, Any, T]) -> None:
@@ -40,7 +37,7 @@ class Pending(Coroutine[Any, Any, T]):
         raise TypeError(self._advice())
 
     def __bool__(self) -> bool:
-        # Since Python 3.13, asyncio tests the coroutine of a task that it describes, as in a log of a failed task.
+        # asyncio tests the coroutine of a task that it describes, as in a log of a failed task.
         if sys._getframe(1).f_globals.get("__name__") == "asyncio.base_tasks":
             return True
         raise TypeError(self._advice())
@@ -52,13 +49,9 @@ class Pending(Coroutine[Any, Any, T]):
         return f"{self._method} gives a coroutine: await it"
 
 
-def coroutine_methods(client: Client) -> Client:
+def coroutine_methods[Client: type](client: Client) -> Client:
     """Tells ``unittest.mock`` and web frameworks that the public methods must be awaited, as ``async def`` would."""
     for name, method in vars(client).items():
-        if name.startswith("_") or name == "attestation_endpoint":
-            continue
-        if sys.version_info >= (3, 12):
+        if not name.startswith("_") and name != "attestation_endpoint":
             inspect.markcoroutinefunction(method)
-        else:
-            method._is_coroutine = vars(asyncio.coroutines)["_is_coroutine"]
     return client

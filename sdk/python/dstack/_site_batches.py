@@ -1,28 +1,26 @@
 """Collects the site challenges that wait, so that one piece of evidence answers them all."""
 
 import threading
+from collections.abc import Callable
 from concurrent.futures import Future, InvalidStateError
 from contextlib import suppress
-from typing import Callable, Dict, Generic, Optional, TypeVar
 
 from ._site_places import Places
-
-T = TypeVar("T")
 
 _places = Places()
 _lock = threading.Lock()
 #: All endpoints of a process take turns, so that the application's own call waits for one shared quote at most. The
 #: first one here has the turn, and a thread runs while there is one.
-_turns: "list[Callable[[], None]]" = []
+_turns: list[Callable[[], None]] = []
 
 
-class SiteBatches(Generic[T]):
-    def __init__(self, answer: "Callable[[Dict[Future[T], bytes]], None]") -> None:
+class SiteBatches[T]:
+    def __init__(self, answer: Callable[[dict[Future[T], bytes]], None]) -> None:
         """``answer`` gets the callers of a batch with their challenges, and settles each."""
         self._answer = answer
-        self._waiting: Optional[Dict[Future[T], bytes]] = None
+        self._waiting: dict[Future[T], bytes] | None = None
 
-    def join(self, challenge: bytes, address: str) -> "Future[T]":
+    def join(self, challenge: bytes, address: str) -> Future[T]:
         """To cancel the result is to leave."""
         caller: Future[T] = Future()
         give_back = _places.take(address)
@@ -40,7 +38,7 @@ class SiteBatches(Generic[T]):
             fail(caller, no_thread)
         return caller
 
-    def _leave(self, caller: "Future[T]") -> None:
+    def _leave(self, caller: Future[T]) -> None:
         with _lock:
             (self._waiting or {}).pop(caller, None)
 
@@ -68,12 +66,12 @@ def _take_turns() -> None:
             turn = _turns[0]
 
 
-def succeed(caller: "Future[T]", result: T) -> None:
+def succeed[T](caller: Future[T], result: T) -> None:
     """The caller may have left."""
     with suppress(InvalidStateError):
         caller.set_result(result)
 
 
-def fail(caller: "Future[T]", error: BaseException) -> None:
+def fail[T](caller: Future[T], error: BaseException) -> None:
     with suppress(InvalidStateError):
         caller.set_exception(error)

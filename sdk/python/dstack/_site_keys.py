@@ -4,9 +4,10 @@ import math
 import os
 import stat
 import time
+from collections.abc import Callable, Sequence
 from contextlib import suppress
 from itertools import islice
-from typing import Callable, Dict, List, NamedTuple, Optional, Sequence
+from typing import NamedTuple
 
 from ._certificate_key import certificate_key
 
@@ -19,19 +20,19 @@ MAX_ENTRIES = 1024
 #: Only so much of a file is read.
 MAX_FILE_BYTES = 256 * 1024
 
-Warn = Callable[[str], None]
+type Warn = Callable[[str], None]
 
 
 class CertificateFile(NamedTuple):
     path: str
-    key: Optional[bytes]
+    key: bytes | None
     #: Seconds since the file was changed.
     age: float
 
 
 class KnownKey(NamedTuple):
     #: None once the key is replaced.
-    path: Optional[str]
+    path: str | None
     #: The last time at which the file is known to have had it, on the monotonic clock.
     held_at: float
 
@@ -39,27 +40,27 @@ class KnownKey(NamedTuple):
 class SiteKeys:
     def __init__(self, named: Sequence[str]) -> None:
         self._named = named
-        self._known: Dict[bytes, KnownKey] = {}
+        self._known: dict[bytes, KnownKey] = {}
         # A key that is replaced before the first challenge is known from this.
         self.read(lambda _: None)
 
-    def read(self, warn: Warn) -> List[bytes]:
+    def read(self, warn: Warn) -> list[bytes]:
         """Reads the files now. It never fails, and must not run twice at once."""
-        files: List[CertificateFile] = []
+        files: list[CertificateFile] = []
         for named in self._named:
             found = _search(named, warn)
             if not any(file.key for file in found):
                 warn(f"{named} has no server's certificate that this process can read, so no key of it is attested yet")
             files += found
         now = time.monotonic()
-        keys: Dict[bytes, KnownKey] = {}
+        keys: dict[bytes, KnownKey] = {}
         for file in sorted(files, key=lambda each: each.age):
             if file.key is not None:
                 keys.setdefault(file.key, KnownKey(file.path, now))
         if len(keys) > MAX_KEYS:
             warn(f"the certificates have more than {MAX_KEYS} keys, so only the newest are attested")
         # The last challenge may be days ago, so only the file tells when a key was replaced.
-        changed_at: Dict[Optional[str], float] = {file.path: now - file.age for file in files}
+        changed_at: dict[str | None, float] = {file.path: now - file.age for file in files}
         held = [(max(held_at, changed_at.get(path, -math.inf)), key) for key, (path, held_at) in self._known.items()]
         for held_at, key in sorted(held, reverse=True):
             if now - held_at < REPLACED_SECONDS:
@@ -68,7 +69,7 @@ class SiteKeys:
         return list(self._known)
 
 
-def _search(named: str, warn: Warn) -> List[CertificateFile]:
+def _search(named: str, warn: Warn) -> list[CertificateFile]:
     """Follows symbolic links. Whatever is missing or cannot be read is passed over."""
     files = []
     entries = [(named, 0)]

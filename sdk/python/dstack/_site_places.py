@@ -2,7 +2,7 @@
 
 import ipaddress
 import threading
-from typing import Callable, Dict
+from collections.abc import Callable
 
 from ._error import DstackError
 
@@ -15,7 +15,7 @@ class Places:
     def __init__(self) -> None:
         self._lock = threading.Lock()
         self._taken = 0
-        self._taken_by: Dict[bytes, int] = {}
+        self._taken_by: dict[bytes, int] = {}
 
     def take(self, address: str) -> Callable[[object], None]:
         """Returns the function that gives the place back, to be called once."""

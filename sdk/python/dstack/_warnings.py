@@ -2,9 +2,8 @@
 
 import inspect
 import warnings
-from typing import Set
 
-_warned: Set[str] = set()
+_warned: set[str] = set()
 
 
 def warn_once(message: str) -> None:

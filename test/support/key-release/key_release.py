@@ -8,8 +8,6 @@ A request has `method` (see `answer`), `root_epoch`, `app_epoch` and the method'
 The output has `roots`, by epoch, and `answers`, in the order of the requests.
 """
 
-from __future__ import annotations
-
 import base64
 import configparser
 import json

@@ -1,7 +1,5 @@
 """Section 1 of key-release.md, written from the standards. For tests only: nothing here takes constant time."""
 
-from __future__ import annotations
-
 import hashlib
 import hmac
 from collections.abc import Iterator
