@@ -1,11 +1,11 @@
 //! `GET /attestation` for any server: the methods, statuses and headers.
 
+use crate::Error;
 use crate::caller::{Body, Caller, Outcome};
 use crate::connection::Connection;
-use crate::endpoint_evidence::{body_of, EndpointEvidence};
+use crate::endpoint_evidence::{EndpointEvidence, body_of};
 use crate::endpoint_query::read_query;
 use crate::site_batches::Ticket;
-use crate::Error;
 use serde_json::json;
 use std::fmt;
 use std::future::Future;

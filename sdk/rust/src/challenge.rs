@@ -1,7 +1,7 @@
 //! Evidence for a stranger's challenge.
 
 use crate::connection::Connection;
-use crate::{results, Error};
+use crate::{Error, results};
 use sha2::{Digest, Sha512};
 use std::sync::atomic::{AtomicUsize, Ordering};
 

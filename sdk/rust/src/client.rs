@@ -1,7 +1,7 @@
 use crate::connection::Connection;
 use crate::key_name::check_key_name;
 use crate::messages::{Attestation, Info, Quote, Signature, SignatureAlgorithm, Version};
-use crate::{results, AttestationEndpoint, Challenge, DerivedKey, Error, KeyAlgorithm, TlsKey, TlsKeyOptions, Token};
+use crate::{AttestationEndpoint, Challenge, DerivedKey, Error, KeyAlgorithm, TlsKey, TlsKeyOptions, Token, results};
 use std::time::Duration;
 
 const PROBE_TIMEOUT: Duration = Duration::from_millis(500);

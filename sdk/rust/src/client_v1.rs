@@ -2,7 +2,7 @@ use crate::connection::Connection;
 use crate::key_name::check_key_name;
 use crate::messages::{Attestation, GpuEvidence, InfoV1, Version};
 use crate::{
-    results, AttestationEndpoint, Challenge, DerivedKey, DerivedKeyV1, Error, KeyAlgorithm, TlsKey, TlsKeyOptions,
+    AttestationEndpoint, Challenge, DerivedKey, DerivedKeyV1, Error, KeyAlgorithm, TlsKey, TlsKeyOptions, results,
 };
 use std::time::Duration;
 

@@ -1,8 +1,8 @@
 //! Calls of the guest agent: JSON over HTTP, one connection each.
 
+use crate::Error;
 use crate::address::{Address, USE_SOCKET};
 use crate::answer::Answer;
-use crate::Error;
 use serde_json::Value;
 use std::io::{self, Read, Write};
 use std::net::{TcpStream, ToSocketAddrs};

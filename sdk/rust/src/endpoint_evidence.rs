@@ -1,14 +1,14 @@
 //! The evidence for each kind of question at `GET /attestation`, as JSON.
 
-use crate::caller::{in_thread, locked, Body, Caller, Outcome};
-use crate::challenge::{attest_challenge, Place};
+use crate::caller::{Body, Caller, Outcome, in_thread, locked};
+use crate::challenge::{Place, attest_challenge};
 use crate::connection::Connection;
 use crate::endpoint_query::Question;
-use crate::site_batches::{join, AnswersBatch, Ticket};
+use crate::site_batches::{AnswersBatch, Ticket, join};
 use crate::site_keys::SiteKeys;
-use crate::site_statement::{is_site_challenge, SiteStatement};
-use crate::{results, Error};
-use serde_json::{json, Value};
+use crate::site_statement::{SiteStatement, is_site_challenge};
+use crate::{Error, results};
+use serde_json::{Value, json};
 use std::collections::BTreeSet;
 use std::io::{Read, Write};
 use std::net::IpAddr;

@@ -1,6 +1,6 @@
+use crate::Error;
 use crate::answer::Answer;
 use crate::stand_in::stand_in;
-use crate::Error;
 use serde_json::Value;
 use std::fmt;
 use std::ops::Deref;

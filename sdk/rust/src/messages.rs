@@ -1,7 +1,7 @@
 //! Answers of the guest agent.
 
 use crate::answer::Answer;
-use crate::{results, Error};
+use crate::{Error, results};
 
 /// Evidence of Intel TDX.
 #[derive(Debug, Clone, PartialEq, Eq)]

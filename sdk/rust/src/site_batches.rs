@@ -1,8 +1,8 @@
 //! Collects the site challenges that wait, so that one piece of evidence answers them all.
 
-use crate::caller::{in_thread, locked, Caller};
-use crate::site_places::SitePlace;
 use crate::Error;
+use crate::caller::{Caller, in_thread, locked};
+use crate::site_places::SitePlace;
 use std::collections::BTreeMap;
 use std::net::IpAddr;
 use std::sync::{Arc, Mutex};

@@ -1,7 +1,7 @@
 //! How many site challenges may wait in one process.
 
-use crate::caller::locked;
 use crate::Error;
+use crate::caller::locked;
 use std::collections::BTreeMap;
 use std::net::IpAddr;
 use std::sync::Mutex;

@@ -1,6 +1,6 @@
 //! The hashes of the statement of a site (spec/signed-data.md section 6).
 
-use serde_json::{json, Value};
+use serde_json::{Value, json};
 use sha2::{Digest, Sha256, Sha512};
 
 pub(crate) type Hash = [u8; 32];

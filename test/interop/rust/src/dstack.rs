@@ -1,6 +1,6 @@
-use crate::check::{check, equal, report_data, rtmr};
 use crate::System;
-use anyhow::{ensure, Result};
+use crate::check::{check, equal, report_data, rtmr};
+use anyhow::{Result, ensure};
 use dstack_sdk::dstack_client::{DstackClient, TlsKeyConfig};
 use sha2::{Digest, Sha256};
 use x509_parser::pem::parse_x509_pem;

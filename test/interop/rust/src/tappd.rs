@@ -1,6 +1,6 @@
-use crate::check::{check, equal, report_data};
 use crate::System;
-use anyhow::{ensure, Result};
+use crate::check::{check, equal, report_data};
+use anyhow::{Result, ensure};
 use dstack_sdk::tappd_client::TappdClient;
 
 /// Tests every call of `TappdClient`.

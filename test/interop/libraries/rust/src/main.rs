@@ -1,11 +1,11 @@
 //! A key of sdk/rust goes into common libraries, as an application's author would pass it.
 
-use aes_gcm::aead::{Aead, KeyInit};
 use aes_gcm::Aes256Gcm;
+use aes_gcm::aead::{Aead, KeyInit};
 use cookie::{CookieJar, Key};
 use dstack_sdk::DstackClient;
 use jsonwebtoken::{DecodingKey, EncodingKey, Header, Validation};
-use serde_json::{json, Value};
+use serde_json::{Value, json};
 use std::io::Read;
 use std::sync::Mutex;
 use url::Url;
@@ -23,9 +23,7 @@ fn main() -> Result<(), Box<dyn std::error::Error>> {
 
     let claims = json!({ "exp": u32::MAX });
     let token = jsonwebtoken::encode(&Header::default(), &claims, &EncodingKey::from_secret(key.as_ref()))?;
-    let accepts = |secret: &[u8]| {
-        jsonwebtoken::decode::<Value>(&token, &DecodingKey::from_secret(secret), &Validation::default()).is_ok()
-    };
+    let accepts = |secret: &[u8]| jsonwebtoken::decode::<Value>(&token, &DecodingKey::from_secret(secret), &Validation::default()).is_ok();
     assert_eq!((accepts(&*key), accepts(&*other)), (true, false));
     println!("ok - jsonwebtoken signs with the bytes");
 

@@ -1,7 +1,7 @@
 //! The driver of the Rust SDK (three-sdks.ts).
 
 use dstack_sdk::{DstackClient, DstackClientV1, Error, KeyAlgorithm, SignatureAlgorithm};
-use serde_json::{json, Value};
+use serde_json::{Value, json};
 
 fn main() -> Result<(), serde_json::Error> {
     let requests: Vec<Value> = serde_json::from_reader(std::io::stdin())?;

@@ -8,7 +8,7 @@ mod site_keys;
 #[path = "../../../../../../sdk/rust/src/site_statement.rs"]
 mod site_statement;
 
-use serde_json::{json, Value};
+use serde_json::{Value, json};
 use std::time::{Duration, Instant};
 
 /// The arguments are two files with a certificate each. The second replaces the first.
