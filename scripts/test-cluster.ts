@@ -57,7 +57,7 @@ async function besideNode(...command: string[]): Promise<void> {
 }
 
 function prepareClients(): void {
-  need({ go: 'golang-go' });
+  if (!has('go')) fail('install Go 1.27 first');
   mkdirSync(work, { recursive: true });
   fromCondaForge('helm', ['helm'], ['kubernetes-helm=4.2.0']);
   run('go', '-C', 'test/support/cluster/grpc-load', 'vet');
@@ -77,7 +77,6 @@ if (values['no-node'] === true) {
     ip: 'iproute2',
     openssl: 'openssl',
     prometheus: 'prometheus',
-    '/var/lib/dpkg/info/python3-venv.list': 'python3-venv',
     '/usr/lib/cni/bridge': 'containernetworking-plugins',
     '/var/lib/dpkg/info/busybox-static.list': 'busybox-static',
   });
@@ -87,8 +86,7 @@ if (values['no-node'] === true) {
     ['etcd', 'kube-apiserver', 'kube-controller-manager', 'kube-scheduler', 'kubelet', 'kubectl'],
     ['etcd', 'kubernetes-server=1.34.3', 'kubernetes-client=1.34.3'],
   );
-  // Debian's Python, because the image is made of it.
-  run('env', '-C', work, 'PYTHON=/usr/bin/python3', resolve('examples/cluster/build.sh'));
+  run('env', '-C', work, resolve('examples/cluster/build.sh'));
   // Not --lean: the pods need the simulator, and those of the example the agent.
   run(process.execPath, 'scripts/container.mjs', join(work, 'kms.tar'));
   await besideNode(process.execPath, ...VITEST, 'kubernetes.test');

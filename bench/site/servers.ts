@@ -7,7 +7,7 @@ import { freePort } from '../../src/cli/dev/free-port.js';
 import { opened } from '../../src/cli/dev/responses.js';
 import type { Workspace } from '../../src/cli/dev/workspace.js';
 
-const UVICORN = 'uvicorn==0.59.0';
+const UVICORN = 'uvicorn==0.59.1';
 const at = (path: string): string => fileURLToPath(new URL(path, import.meta.url));
 export const ROOT = at('../../../');
 

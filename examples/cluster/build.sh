@@ -3,8 +3,8 @@
 set -euo pipefail
 example=$(cd "$(dirname "$0")" && pwd)
 python=${PYTHON:-python3}
-if ! command -v go >/dev/null || ! command -v npm >/dev/null || ! "$python" -c 'import ensurepip, sys; sys.exit(sys.version_info < (3, 11))' 2>/dev/null; then
-  echo 'This example needs npm, Go 1.26, and Python 3.11 or later with venv (on Debian: python3-venv).' >&2
+if ! command -v go >/dev/null || ! command -v npm >/dev/null || ! "$python" -c 'import ensurepip, sys; sys.exit(sys.version_info < (3, 15))' 2>/dev/null; then
+  echo 'This example needs npm, Go 1.27, and Python 3.15 with venv.' >&2
   exit 1
 fi
 
@@ -15,13 +15,13 @@ cp -R "$example"/../../sdk/typescript/{package.json,dist} sdk
 
 echo 'installing the packages of orders …' >&2
 [ -x venv/bin/pip ] || "$python" -m venv venv
-venv/bin/python -m pip install --quiet --disable-pip-version-check --requirement orders/requirements.txt grpcio-tools==1.85.1
+venv/bin/python -m pip install --quiet --disable-pip-version-check --requirement orders/requirements.txt grpcio-tools==1.86.1
 
 echo 'installing the packages of invoices …' >&2
 npm --prefix invoices install --include=dev --ignore-scripts --no-audit --no-fund --loglevel=error >/dev/null
 
 echo 'generating the gRPC code …' >&2
-printf 'module dstack\ngo 1.26.0\n' >dstack/go.mod
+printf 'module dstack\ngo 1.27.0\n' >dstack/go.mod
 GOBIN="$PWD/bin" go -C payments install tool
 PATH="$PWD/bin:$PATH" venv/bin/python -m grpc_tools.protoc -I proto -I . \
   --go_out=. --go-grpc_out=. --python_out=orders --grpc_python_out=orders \

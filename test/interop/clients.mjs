@@ -4,11 +4,10 @@ import { ownPythonSdk, ownRustSdk } from './own-sdks.mjs';
 import { run, toolchain } from './process.mjs';
 
 const NODE = { command: 'node', args: ['--version'], least: [20, 19] };
-const PYTHON = { command: 'python3', args: ['--version'], least: [3, 11] };
-const PYTHON313 = { command: process.env.PYTHON313 ?? 'python3.13', args: ['--version'], least: [3, 13] };
-const GO = { command: 'go', args: ['version'], least: [1, 26] };
-const MAVEN = { command: 'mvn', args: ['--batch-mode', '--version'], least: [3, 8] };
-const CARGO = { command: 'cargo', args: ['--version'], least: [1, 91] };
+const PYTHON = { command: 'python3', args: ['--version'], least: [3, 15] };
+const GO = { command: 'go', args: ['version'], least: [1, 27] };
+const MAVEN = { command: 'mvn', args: ['--batch-mode', '--version'], least: [3, 10] };
+const CARGO = { command: 'cargo', args: ['--version'], least: [1, 100] };
 
 /**
  * The clients, each with the toolchain it `needs` and with `prepare`, which installs or compiles it and resolves to the
@@ -56,8 +55,8 @@ export function clients(root, work) {
       prepare: () => go(root, join(source, 'go'), join(work, 'go')),
     },
     {
-      name: 'SPIFFE: go-spiffe, py-spiffe, java-spiffe and Python 3.13',
-      needs: PYTHON313,
+      name: 'SPIFFE: go-spiffe, py-spiffe, java-spiffe and Python',
+      needs: PYTHON,
       prepare: () => spiffe(root, join(source, 'spiffe'), join(work, 'spiffe')),
     },
     {
@@ -116,9 +115,8 @@ async function go(root, source, work) {
   copy(source, work);
   const bin = join(work, 'bin');
   mkdirSync(bin, { recursive: true });
-  const plugins = ['google.golang.org/protobuf/cmd/protoc-gen-go', 'connectrpc.com/connect/cmd/protoc-gen-connect-go'];
   const env = { GOWORK: 'off', PATH: `${bin}${delimiter}${process.env.PATH}` };
-  await run('go', ['build', '-o', bin, ...plugins], { cwd: work, env });
+  await run('go', ['build', '-o', bin, 'tool'], { cwd: work, env });
   const generate = ['generate', '--template', join(source, 'buf.gen.yaml'), '--output', work];
   await run(join(root, 'node_modules', '.bin', 'buf'), generate, { cwd: root, env });
   await run('go', ['vet', './...'], { cwd: work, env });

@@ -69,7 +69,7 @@ export function serialNumber(spki: Uint8Array): Uint8Array {
 
 /**
  * Extensions in the order of notes/kms.md section 5. RFC 5280 section 4.2.1.1 requires the authority key identifier in
- * all but self-signed CAs, and strict validators such as Python 3.13 enforce that.
+ * all but self-signed CAs, and strict validators such as Python's enforce that.
  */
 function extensions(certificate: CertificateToIssue, issuer: CertificateIssuer): ExtensionToWrite[] {
   const { spki, dstack, caPathLength = null } = certificate;

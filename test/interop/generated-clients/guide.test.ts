@@ -16,10 +16,9 @@ afterAll(async () => {
   rmSync(folder, { recursive: true });
 });
 
-it('Python 3.13 accepts the KMS, and applications as server and client, with its default settings', async () => {
-  const python = process.env['PYTHON313'] ?? 'python3.13';
+it('Python accepts the KMS, and applications as server and client, with its default settings', async () => {
   const script = join(import.meta.dirname, 'strict_tls.py');
-  expect(await collect([python, script, agentSocket, kmsUrl], { cwd: folder })).toEqual({
+  expect(await collect(['python3', script, agentSocket, kmsUrl], { cwd: folder })).toEqual({
     ended: 0,
     output: 'KMS 200\npeer client.example\n',
   });

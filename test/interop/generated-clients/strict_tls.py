@@ -1,4 +1,4 @@
-"""TLS with default contexts, which are strict from Python 3.13 on. Arguments: the agent's socket, the KMS's URL."""
+"""TLS with default contexts, which are strict. Arguments: the agent's socket, the KMS's URL."""
 
 import http.client
 import json
@@ -20,7 +20,7 @@ def context(name: str, purpose: ssl.Purpose, **usages: bool) -> ssl.SSLContext:
     answer = json.load(agent.getresponse())
     Path(name).write_text(answer["key"] + "".join(answer["certificate_chain"]))
     made = ssl.create_default_context(purpose, cadata=answer["certificate_chain"][-1])
-    assert made.verify_flags & ssl.VERIFY_X509_STRICT, "this Python is older than 3.13"
+    assert made.verify_flags & ssl.VERIFY_X509_STRICT, "the default context is not strict"
     made.load_cert_chain(name)
     made.verify_mode = ssl.CERT_REQUIRED
     return made

@@ -1,13 +1,15 @@
 module dstack-node.test/interop
 
-go 1.24.0
+go 1.27.0
 
 tool (
-	connectrpc.com/connect/cmd/protoc-gen-connect-go
+	connectrpc.com/connect/v2/cmd/protoc-gen-connect-go
 	google.golang.org/protobuf/cmd/protoc-gen-go
 )
 
 require (
-	connectrpc.com/connect v1.19.1
+	connectrpc.com/connect/v2 v2.2.0
 	google.golang.org/protobuf v1.36.12
 )
+
+require github.com/coder/websocket v1.8.15 // indirect

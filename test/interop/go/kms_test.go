@@ -2,14 +2,14 @@ package interop
 
 import (
 	"bytes"
-	"context"
 	"encoding/hex"
 	"errors"
 	"os"
 	"strings"
 	"testing"
 
-	"connectrpc.com/connect"
+	"connectrpc.com/connect/v2"
+	"connectrpc.com/connect/v2/connectproto"
 	"google.golang.org/protobuf/types/known/emptypb"
 
 	errorsv1 "dstack-node.test/interop/gen/dstack/errors/v1"
@@ -21,7 +21,7 @@ func TestKms(t *testing.T) {
 	s := loadSystem(t)
 	for _, w := range wires {
 		kms := func(name string) kmsv1connect.KMSClient {
-			return kmsv1connect.NewKMSClient(tlsClient(t, s, name, w.http2), s.KmsURL, w.options...)
+			return kmsv1connect.NewKMSClient(connectTo(tlsClient(t, s, name, w.http2), s.KmsURL, w.options...))
 		}
 		anonymous, app, other := kms(""), kms("app"), kms("otherApp")
 		check(t, w.name+" KMS.GetMeta without a certificate", func(t *testing.T) { describesKms(t, anonymous, s) })
@@ -34,9 +34,9 @@ func TestKms(t *testing.T) {
 			}
 		})
 		check(t, w.name+" KMS.GetAppKey", func(t *testing.T) {
-			keys, err := app.GetAppKey(context.Background(), connect.NewRequest(&pb.GetAppKeyRequest{ApiVersion: 1}))
+			keys, err := app.GetAppKey(t.Context(), &pb.GetAppKeyRequest{ApiVersion: 1})
 			must(t, err)
-			equal(t, len(keys.Msg.K256Key)+len(keys.Msg.DiskCryptKey)+len(keys.Msg.EnvCryptKey), 96)
+			equal(t, len(keys.K256Key)+len(keys.DiskCryptKey)+len(keys.EnvCryptKey), 96)
 		})
 		check(t, w.name+" KMS: UNAUTHORIZED without evidence", func(t *testing.T) {
 			refused(t, anonymous, s, connect.CodeUnauthenticated, "UNAUTHORIZED")
@@ -57,37 +57,37 @@ func TestKms(t *testing.T) {
 }
 
 func describesKms(t *testing.T, kms kmsv1connect.KMSClient, s system) {
-	meta, err := kms.GetMeta(context.Background(), connect.NewRequest(&emptypb.Empty{}))
+	meta, err := kms.GetMeta(t.Context(), &emptypb.Empty{})
 	must(t, err)
-	equal(t, hex.EncodeToString(meta.Msg.K256Pubkey), s.KmsRootPublicKey)
+	equal(t, hex.EncodeToString(meta.K256Pubkey), s.KmsRootPublicKey)
 	ca, err := os.ReadFile(s.KmsCa)
 	must(t, err)
-	equal(t, strings.TrimSpace(meta.Msg.CaCert), strings.TrimSpace(string(ca)))
+	equal(t, strings.TrimSpace(meta.CaCert), strings.TrimSpace(string(ca)))
 }
 
 func keyOf(t *testing.T, kms kmsv1connect.KMSClient, name string) []byte {
 	t.Helper()
-	answer, err := kms.GetKey(context.Background(), connect.NewRequest(&pb.GetKeyRequest{Name: name}))
+	answer, err := kms.GetKey(t.Context(), &pb.GetKeyRequest{Name: name})
 	must(t, err)
-	return answer.Msg.Key
+	return answer.Key
 }
 
 func refused(t *testing.T, kms kmsv1connect.KMSClient, s system, code connect.Code, ours string) {
 	t.Helper()
-	_, err := kms.GetKey(context.Background(), connect.NewRequest(&pb.GetKeyRequest{Name: s.KeyName}))
+	_, err := kms.GetKey(t.Context(), &pb.GetKeyRequest{Name: s.KeyName})
 	refusedWith(t, err, code, ours)
 }
 
 // refusedWith checks for an error of this code, with this project's code in its only detail.
 func refusedWith(t *testing.T, err error, code connect.Code, ours string) {
 	t.Helper()
-	var refusal *connect.Error
-	if !errors.As(err, &refusal) {
+	refusal, is := errors.AsType[*connect.Error](err)
+	if !is {
 		t.Fatalf("got %v, want a refusal with %s", err, ours)
 	}
 	equal(t, refusal.Code(), code)
 	equal(t, len(refusal.Details()), 1)
-	value, err := refusal.Details()[0].Value()
+	value, err := connectproto.UnmarshalErrorDetail(refusal.Details()[0])
 	must(t, err)
 	detail, is := value.(*errorsv1.ErrorDetail)
 	if !is {

@@ -13,7 +13,8 @@ import (
 	"testing"
 	"time"
 
-	"connectrpc.com/connect"
+	"connectrpc.com/connect/v2"
+	"connectrpc.com/connect/v2/connecthttp"
 )
 
 type pair struct{ Cert, Key string }
@@ -68,18 +69,22 @@ func equal[T comparable](t *testing.T, got, want T) {
 type wire struct {
 	name    string
 	http2   bool
-	options []connect.ClientOption
+	options []connecthttp.Option
 }
 
 var wires = []wire{
 	{"Connect binary", false, nil},
-	{"Connect JSON", false, []connect.ClientOption{connect.WithProtoJSON()}},
+	{"Connect JSON", false, []connecthttp.Option{connecthttp.WithProtoJSON()}},
 	{"Connect binary over HTTP/2", true, nil},
-	{"Connect JSON over HTTP/2", true, []connect.ClientOption{connect.WithProtoJSON()}},
-	{"Connect binary compressed", true, []connect.ClientOption{connect.WithSendGzip()}},
-	{"gRPC", true, []connect.ClientOption{connect.WithGRPC()}},
-	{"gRPC JSON", true, []connect.ClientOption{connect.WithGRPC(), connect.WithProtoJSON()}},
-	{"gRPC-Web", false, []connect.ClientOption{connect.WithGRPCWeb()}},
+	{"Connect JSON over HTTP/2", true, []connecthttp.Option{connecthttp.WithProtoJSON()}},
+	{"Connect binary compressed", true, []connecthttp.Option{connecthttp.WithSendGzip()}},
+	{"gRPC", true, []connecthttp.Option{connecthttp.WithGRPC()}},
+	{"gRPC JSON", true, []connecthttp.Option{connecthttp.WithGRPC(), connecthttp.WithProtoJSON()}},
+	{"gRPC-Web", false, []connecthttp.Option{connecthttp.WithGRPCWeb()}},
+}
+
+func connectTo(client *http.Client, url string, options ...connecthttp.Option) *connect.Client {
+	return connect.NewClient(connecthttp.NewTransport(client, url, options...))
 }
 
 func protocols(http2, secure bool) *http.Protocols {

@@ -13,7 +13,6 @@ import { call } from '../../support/running-agent.js';
 import { TlsClient } from '../../support/tls-client.js';
 
 const GO = join(import.meta.dirname, '../../../build/interop/spiffe/service');
-const PYTHON = process.env['PYTHON313'] ?? 'python3.13';
 
 interface Service {
   readonly port: string;
@@ -42,7 +41,7 @@ async function start(command: string, args: string[], env = process.env): Promis
 
 const endpoint = ({ identitySock }: FleetMember) => ({ SPIFFE_ENDPOINT_SOCKET: `unix://${identitySock}` });
 const startPython = (directory: string, client: FleetMember) =>
-  start(PYTHON, [join(import.meta.dirname, 'service.py'), directory, client.spiffeId]);
+  start('python3', [join(import.meta.dirname, 'service.py'), directory, client.spiffeId]);
 const leafOf = ({ directory }: FleetMember) => new X509Certificate(readFileSync(join(directory, 'svid.pem')));
 const expiry = (leaf: X509Certificate): number => Date.parse(leaf.validTo) + 1100;
 

@@ -20,7 +20,7 @@ IS_ASYNC = sys.argv[1] == "asyncio"
 Client, ClientV1 = (AsyncDstackClient, AsyncDstackClientV1) if IS_ASYNC else (DstackClient, DstackClientV1)
 
 
-def make(socket: str, call: str, arguments: "list[Any]") -> Any:
+def make(socket: str, call: str, arguments: list[Any]) -> Any:
     if call == "replayRtmrs":
         return make(socket, "getQuote", arguments).replay_rtmrs()
     client = ClientV1(socket) if call.startswith("v1.") else Client(socket)
@@ -31,7 +31,7 @@ def make(socket: str, call: str, arguments: "list[Any]") -> Any:
     return asyncio.run(result) if IS_ASYNC else result
 
 
-def outcome(request: "dict[str, Any]") -> "dict[str, object]":
+def outcome(request: dict[str, Any]) -> dict[str, object]:
     try:
         result = make(**request)
     except DstackError as raised:

@@ -13,7 +13,7 @@ jobs:
           node-version: 26
       - uses: actions/setup-python@v5
         with:
-          python-version: '3.13'
+          python-version: '3.15'
       # The tarball that `npm pack` makes in a clone of dstack-node.
       - run: npm install --global ./tools/dstack-node-*.tgz
       - run: dstack dev --compose docker-compose.yaml -- python3 -m unittest

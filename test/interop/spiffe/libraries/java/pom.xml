@@ -4,9 +4,8 @@
   <artifactId>spiffe</artifactId>
   <version>1</version>
   <properties>
-    <spiffe.version>0.8.17</spiffe.version>
-    <maven.compiler.source>17</maven.compiler.source>
-    <maven.compiler.target>17</maven.compiler.target>
+    <spiffe.version>0.10.1</spiffe.version>
+    <maven.compiler.release>25</maven.compiler.release>
     <project.build.sourceEncoding>UTF-8</project.build.sourceEncoding>
   </properties>
   <dependencies>
@@ -24,7 +23,7 @@
     <dependency>
       <groupId>io.grpc</groupId>
       <artifactId>grpc-api</artifactId>
-      <version>1.80.0</version>
+      <version>1.86.0</version>
     </dependency>
   </dependencies>
 </project>

@@ -41,7 +41,7 @@ public record Main(WorkloadApiClient client, X509Source certificates, JwtSource 
   void verify(String name, List<X509Certificate> chain) throws Exception {
     show(name, () -> {
       X509SvidValidator.verifyChain(chain, certificates);
-      return CertificateUtils.getSpiffeId(chain.get(0));
+      return CertificateUtils.getSpiffeId(chain.getFirst());
     });
   }
 
