@@ -138,7 +138,9 @@ describe('an open connection', () => {
       server.on('secureConnection', (socket) => serials.add(socket.getPeerCertificate().serialNumber));
       const transport = { baseUrl: `https://127.0.0.1:${await listen(server)}`, httpVersion: version };
       const nodeOptions = orders.tls.clientOptions([PAYMENTS]);
-      const client = createClient(GuestAgent, createConnectTransport({ ...transport, nodeOptions }));
+      // The clock below jumps by minutes during a handshake.
+      const connectTimeoutMs = 600 * MINUTE;
+      const client = createClient(GuestAgent, createConnectTransport({ ...transport, nodeOptions, connectTimeoutMs }));
 
       const load = { isOn: true, calls: 0 };
       const callers = Array.from({ length: 4 }, async () => {

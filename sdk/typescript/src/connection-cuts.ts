@@ -1,5 +1,4 @@
 // An abort must not look like an end. Left to itself, Node ends a cut HTTP/2 stream, or a response without a length, normally.
-import type { ClientRequest } from 'node:http';
 import { type ClientHttp2Session, constants } from 'node:http2';
 import type { TLSSocket } from 'node:tls';
 import { DstackError } from './dstack-error.js';
@@ -51,15 +50,21 @@ export function reportCuts(socket: TLSSocket, mayBeRefusal: () => boolean, isExp
     if (!error || socket.destroyed || !LOST.has(Object(error).code)) return destroy(error, ...rest);
     if (!(error instanceof Cut) && waitsForReader(socket, () => socket.destroy(error, ...rest))) return socket;
     surviveUnhandled(socket);
-    return destroy(error instanceof Cut || !mayBeRefusal() ? failCalls(socket, error) : error, ...rest);
+    return destroy(
+      error instanceof Cut || !mayBeRefusal() ? failCalls(socket, error) : asRefusal(socket, error),
+      ...rest,
+    );
+  };
+  const errorOfEnd = (): Error | undefined => {
+    if (isExpiring() && mayBeIncomplete(socket))
+      return new Cut('ECONNRESET', 'the peer has cut this connection: connect again');
+    // Node would report ECONNRESET to the request.
+    return mayBeRefusal() && hasConnectRequest(socket) ? refused() : undefined;
   };
   socket.push = (chunk, encoding) => {
     if (chunk !== null) return push(chunk, encoding);
     if (waitsForReader(socket, () => socket.destroyed || socket.push(null) || socket.read(0))) return false;
-    const isCut = (isExpiring() && mayBeIncomplete(socket)) || (!mayBeRefusal() && breaksOffRpc(socket));
-    const reset =
-      hiddenReset(socket) ??
-      (isCut ? new Cut('ECONNRESET', 'the peer has cut this connection: connect again') : undefined);
+    const reset = hiddenReset(socket) ?? errorOfEnd();
     if (reset === undefined) return push(chunk, encoding);
     socket.destroy(reset);
     return false;
@@ -78,16 +83,12 @@ function mayBeIncomplete(socket: TLSSocket): boolean {
   return sessionOn(socket) === undefined && !awaitsRequest(socket) && requestOn(socket)?.res?.complete !== true;
 }
 
-/** Node would fail this call too, but with a code that Connect does not retry. */
-function breaksOffRpc(socket: TLSSocket): boolean {
-  const request = requestOn(socket);
-  if (request === undefined || !isOfConnect(request) || socket.readableLength > 0) return false;
-  const { res: response } = request;
-  return (
-    !response ||
-    (!response.complete && ['content-length', 'transfer-encoding'].some((name) => name in response.headers))
-  );
-}
+/** connect-node reports ECONNRESET as `unavailable`, and its callers would repeat a call that the server refuses. */
+const asRefusal = (socket: TLSSocket, error: Error): Error =>
+  sessionOn(socket) !== undefined || hasConnectRequest(socket) ? refused() : error;
+
+const refused = (): Error =>
+  new DstackError('ECONNABORTED', 'the server hung up after the handshake: check that it admits this application');
 
 /** The error of a cut ends no program, also if a wrapper such as `readline` passes it on to nobody. */
 function surviveUnhandled(socket: TLSSocket): void {
@@ -110,22 +111,22 @@ function failCalls(socket: TLSSocket, error: Error): Error {
   const session = sessionOn(socket);
   if (session !== undefined) {
     for (const emitter of [session, ...streamsOf(session)]) emitter.on('error', ignore);
-    // After a GOAWAY, Node takes ECONNRESET for a normal end.
-    return forRpc(error);
+    // After a GOAWAY, Node takes ECONNRESET for a normal end. connect-node and grpc-js report this code as `unavailable` too.
+    return new Cut('ETIMEDOUT', error.message);
   }
   const request = requestOn(socket);
-  const failure = request !== undefined && isOfConnect(request) ? forRpc(error) : error;
   const response = request?.res;
   if (response) {
     request.on('error', ignore);
     // Before Node's listener, which completes a response that has no length.
-    socket.prependOnceListener('error', () => response.complete || response.destroy(failure));
+    socket.prependOnceListener('error', () => response.complete || response.destroy(error));
   }
-  return failure;
+  return error;
 }
 
-/** Other clients of HTTP/1.1 retry ECONNRESET. Connect calls that `aborted`. */
-function isOfConnect(request: ClientRequest): boolean {
+function hasConnectRequest(socket: TLSSocket): boolean {
+  const request = requestOn(socket);
+  if (request === undefined) return false;
   return (
     request.hasHeader('connect-protocol-version') ||
     String(request.getHeader('content-type')).startsWith('application/grpc') ||
@@ -133,13 +134,7 @@ function isOfConnect(request: ClientRequest): boolean {
   );
 }
 
-/** ETIMEDOUT is the only code of a lost connection that both connect-node and grpc-js report as `unavailable`. */
-const forRpc = ({ message }: Error): Error => new Cut('ETIMEDOUT', message);
-
-/**
- * The same error, which connect-node reports as `unavailable`. It does so if ECONNREFUSED is among the causes, and ECONNRESET
- * is not. So only the causes that are ours stay.
- */
+/** The same error, with only our causes and then ECONNREFUSED, for which connect-node reports `unavailable`. */
 export function retryable({ code, message, cause, kmsCode }: DstackError): DstackError {
   return new DstackError(
     code,
