@@ -27,7 +27,10 @@ const MAX_HEADER_BYTES = 16 * 2 ** 20;
 /** Reads a tar archive as it arrives, with the `tar` package. Links and devices are refused. */
 export class TarReader {
   readonly #parser = new Parser({
-    onwarn: (code, reason) => refuse(code === 'TAR_BAD_ARCHIVE' ? 'is cut off' : `has an invalid header: ${reason}`),
+    onwarn(code, reason, { header }) {
+      // Only the warning about an archive without members has no header.
+      if (header !== undefined) refuse(code === 'TAR_BAD_ARCHIVE' ? 'is cut off' : `has an invalid header: ${reason}`);
+    },
   });
   #bytes = 0;
   #contentBytes = 0;

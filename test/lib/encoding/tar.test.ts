@@ -88,6 +88,10 @@ describe('refuses', () => {
   });
 });
 
+it('an archive may have no members', () => {
+  expect(contentOf(tarOf({}))).toEqual({});
+});
+
 it('counts neither content nor what follows the end as headers', () => {
   const large = 'c'.repeat(17 * 2 ** 20);
   const archive = Buffer.concat([tarOf({ a: large }), Buffer.from(large)]);

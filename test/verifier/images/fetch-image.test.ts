@@ -115,7 +115,7 @@ describe('an archive is refused, and nothing of it stays,', () => {
   it.each<[string, Uint8Array, RegExp]>([
     ['it is not compressed', tarOf(SMALL_IMAGE), /not compressed with gzip/],
     ['it is cut off', archiveOf(SMALL_IMAGE).subarray(0, 20_000), /not compressed with gzip, or damaged/],
-    ['it is no archive', gzipSync('x'.repeat(600)), /checksum failure/],
+    ['it is no archive', gzipSync('x'.repeat(600)), /invalid header: .*Unrecognized archive format/],
     ['it is empty', archiveOf({}), /not one of an OS image/],
     ['it has no list of checksums', archiveOf(without('sha256sum.txt')), /not one of an OS image/],
     ['it has no kernel', archiveOf(without('bzImage')), /has no bzImage/],
