@@ -8,7 +8,7 @@ const root = dirname(import.meta.dirname);
 const PAGES = ['README.md', 'ARCHITECTURE.md', 'SECURITY.md', 'CONTRIBUTING.md', 'docs/**/*.md', 'sdk/*/README.md'];
 /** Its ratios, such as 0.8, look like versions. */
 const PAGE_OF_FIGURES = 'docs/performance.md';
-/** Patterns. The last is a package of npm with a scope, as in "`@phala/dcap-qvl` 0.3.9". */
+/** Patterns. The last is a package of npm with a scope, as in "`@phala/dcap-qvl` 0.7.4". */
 const PRODUCTS = ['dstack-node', 'dstack', 'SDK', 'dstack-sdk', 'py-spiffe', 'java-spiffe', '`@[\\w/-]+`'];
 
 const CODE_BLOCK = /^ *```[^]*?^ *```$/gm;

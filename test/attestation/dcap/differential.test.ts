@@ -74,9 +74,11 @@ const order = ({ sgx, pcesvn, tdx }: { sgx: number[]; pcesvn: number; tdx: numbe
 const published = fc
   .array(tcbLevel, { minLength: 1, maxLength: 4 })
   .map((levels) => levels.toSorted((a, b) => (order(a) < order(b) ? 1 : order(a) > order(b) ? -1 : 0)).map(level));
+/** The named cases below cover the statuses that are meant for platforms. */
+const qeStatus = fc.constantFrom('UpToDate', 'OutOfDate', 'Revoked');
 const isv = (max: number): fc.Arbitrary<Record<string, unknown>[]> =>
   fc.array(
-    fc.tuple(fc.integer({ min: 0, max }), status, advisories).map((parts) => isvLevel(...parts)),
+    fc.tuple(fc.integer({ min: 0, max }), qeStatus, advisories).map((parts) => isvLevel(...parts)),
     { minLength: 1, maxLength: 3 },
   );
 
@@ -113,54 +115,36 @@ test('the independent verifier comes to the same status and advisories for any p
 /**
  * Reasons for each disagreement, and the other verifier's answer; docs/design/verification.md explains them.
  */
-const MODULES = { reason: 'it does not judge the TDX module', theirs: '["UpToDate",[]]' };
-const LISTS = {
-  reason: 'it reads revocation lists without judging their signature, end or completeness',
-  theirs: '["UpToDate",[]]',
-};
+const FOR_PLATFORMS = 'it refuses or passes over a status of a component that is meant for platforms';
 const EXACT = { reason: 'it passes over bytes that change nothing', theirs: '["UpToDate",[]]' };
+const ACCEPTED = LEVEL_STATUSES.filter((name) => name !== 'Revoked');
+const PLATFORM_STATUSES = ACCEPTED.filter((name) => name !== 'UpToDate' && name !== 'OutOfDate');
+
+/** Here the more severe status counts. */
+const QE_STATUSES = ACCEPTED.flatMap((platform) =>
+  PLATFORM_STATUSES.flatMap((qe) => {
+    const worse = ACCEPTED.indexOf(qe) > ACCEPTED.indexOf(platform) ? qe : platform;
+    const [merged, alone] = [worse, platform].map((name) => JSON.stringify([name, ['P', 'S', 'Q']]));
+    const other = qe.includes('SWHardening') ? 'refused' : alone;
+    const known = { reason: FOR_PLATFORMS, ours: merged, theirs: other };
+    return merged === other ? [] : [[`platform ${platform}, QE ${qe}`, known]];
+  }),
+);
 const DISAGREEMENTS: Readonly<
   Record<string, { readonly reason: string; readonly ours?: string; readonly theirs: string }>
 > = {
+  ...Object.fromEntries(QE_STATUSES),
   ...Object.fromEntries(
-    LEVEL_STATUSES.map((name) => [
+    PLATFORM_STATUSES.map((name) => [
       `module status ${name}`,
-      { ...MODULES, ours: name === 'Revoked' ? 'refused' : JSON.stringify([name, ['M']]) },
+      { reason: FOR_PLATFORMS, ours: JSON.stringify([name, ['M']]), theirs: 'refused' },
     ]),
   ),
-  'module below its levels': MODULES,
-  'module without identity': MODULES,
-  'module of another signer than its identity says': MODULES,
-  'module with other attributes than its identity says': MODULES,
-  'module of another signer': MODULES,
-  'module attributes': MODULES,
-  'no tdxModule': MODULES,
-  'root list ended': LISTS,
-  'PCK list ended': LISTS,
-  'no root list': LISTS,
-  'no PCK list': LISTS,
-  'signature of rootCaCrl': LISTS,
-  'signature of pckCrl': LISTS,
-  'serial revoked by another issuer': {
-    reason: 'it looks serial numbers up without their issuer',
-    ours: '["UpToDate",[]]',
-    theirs: 'refused',
-  },
+  'list at its next update': { reason: 'it takes a revocation list for one more second', theirs: '["UpToDate",[]]' },
   'levels in no order': {
     reason: 'it takes levels in the order published',
     ours: '["SWHardeningNeeded",["B"]]',
     theirs: '["OutOfDate",["A"]]',
-  },
-  ...Object.fromEntries(
-    [16, 18, 19, 20, 21, 22, 27, 62].map((bit) => [
-      `TD attribute ${bit}`,
-      { reason: 'it is older than this attribute', ours: '["UpToDate",[]]', theirs: 'refused' },
-    ]),
-  ),
-  'old QE, configuration needed': {
-    reason: 'it takes the worse status, where Intel keeps both',
-    ours: '["OutOfDateConfigurationNeeded",["P","S","Q"]]',
-    theirs: '["OutOfDate",["P","S","Q"]]',
   },
   'unknown vendor': { reason: 'it does not look at who made the quoting enclave', theirs: '["UpToDate",[]]' },
   'text beside the PCK chain': EXACT,

@@ -59,12 +59,8 @@ function statuses(): DifferentialCase[] {
         }),
         qe: qeIdentity({ id, tcbLevels: [isvLevel(4, qe, ['S', 'Q'])] }),
       });
-      const special =
-        platform.startsWith('Configuration') && qe === 'OutOfDate' ? 'old QE, configuration needed' : null;
-      return [
-        given(special ?? 'status of a trust domain', {}, documents('TD_QE', sixteen(0, 0))),
-        given(special ?? 'status of an enclave', { version: 3 }, documents('QE', null)),
-      ];
+      const kind = `platform ${platform}, QE ${qe}`;
+      return [given(kind, {}, documents('TD_QE', sixteen(0, 0))), given(kind, { version: 3 }, documents('QE', null))];
     }),
   );
 }
@@ -111,12 +107,12 @@ function times(): DifferentialCase[] {
       given('validity of a certificate', leaf({ notBefore: NOW - second })),
       given('validity of a certificate', leaf({ notAfter: NOW + second })),
       given(
-        second > 0 ? 'root list not yet ended' : 'root list ended',
+        second === 0 ? 'list at its next update' : 'end of the root list',
         {},
         { changes: { rootCaCrl: crl({ issuer: root, nextUpdate: NOW + second }) } },
       ),
       given(
-        second > 0 ? 'PCK list not yet ended' : 'PCK list ended',
+        second === 0 ? 'list at its next update' : 'end of the PCK list',
         {},
         { changes: { pckCrl: crl({ issuer: pckCa, nextUpdate: NOW + second }) } },
       ),
