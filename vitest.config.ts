@@ -52,6 +52,8 @@ const USUAL: TestUserConfig = {
   unstubEnvs: true,
   // Tests start the commands hundreds of times.
   env: { NODE_COMPILE_CACHE: join(import.meta.dirname, 'build/compile-cache') },
+  // A poll fails at its timeout even during an attempt, and on a busy machine one call takes longer than a second.
+  expect: { poll: { timeout: 10_000 } },
   testTimeout: 60_000,
   hookTimeout: 90_000,
   passWithNoTests: false,
