@@ -15,7 +15,7 @@ it('the API page shows the real response of each call, by command, SDK, curl and
   const own = {
     'npm start -- ': 'npm start ',
     'npm start': `dstack dev --kms-port ${kms} --agent-port ${agent}`,
-    'npx --yes @bufbuild/buf@1.74.0': '"$BUF"',
+    'npx --yes @bufbuild/buf@1.76.0': '"$BUF"',
     '/path/to/dstack-node': checkout,
     // The package is built, and other tests are using it.
     'npm pack': 'npm pack --ignore-scripts',
