@@ -54,7 +54,10 @@ function need(condition: unknown, what: string, kind: Refusal['kind'] = 'invalid
 
 const decode = (part = '') => JSON.parse(Buffer.from(part, 'base64url').toString());
 
-function discover({ issuer, get }: Provider): { document: Discovery; keys: webcrypto.JsonWebKey[] } {
+function discover({ issuer, get }: Provider): {
+  document: Discovery;
+  keys: (webcrypto.JsonWebKey & { kid?: string })[];
+} {
   const document = JSON.parse(get(`${issuer}/.well-known/openid-configuration`));
   need(issuer.startsWith('https://') && document.issuer === issuer, 'the https issuer that was registered');
   return { document, keys: JSON.parse(get(document.jwks_uri)).keys };
@@ -67,7 +70,7 @@ function verifyToken(token: string, provider: Provider): Claims {
   const { alg, kid } = decode(header);
   const { document, keys } = discover(provider);
   need(alg === 'ES256' && document.id_token_signing_alg_values_supported.includes(alg), 'an announced algorithm');
-  const jwk = keys.find((key) => kid !== undefined && key['kid'] === kid);
+  const jwk = keys.find((key) => kid !== undefined && key.kid === kid);
   need(jwk?.['use'] === 'sig' && jwk.crv === 'P-256', 'the kid of a published signing key');
   const key = { key: createPublicKey({ key: jwk, format: 'jwk' }), dsaEncoding: 'ieee-p1363' } as const;
   need(verify('sha256', Buffer.from(`${header}.${payload}`), key, Buffer.from(signature, 'base64url')), 'a signature');
