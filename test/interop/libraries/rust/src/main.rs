@@ -22,9 +22,11 @@ fn main() -> Result<(), Box<dyn std::error::Error>> {
     println!("ok - cookie: one application refuses the cookie of another");
 
     let claims = json!({ "exp": u32::MAX });
-    let token = jsonwebtoken::encode(&Header::default(), &claims, &EncodingKey::from_secret(key.as_ref()))?;
-    let accepts = |secret: &[u8]| jsonwebtoken::decode::<Value>(&token, &DecodingKey::from_secret(secret), &Validation::default()).is_ok();
-    assert_eq!((accepts(&*key), accepts(&*other)), (true, false));
+    let token = jsonwebtoken::encode(&Header::default(), &claims, &EncodingKey::from_secret(key.as_ref())?)?;
+    let accepts = |secret: &[u8]| {
+        DecodingKey::from_secret(secret).map(|key| jsonwebtoken::decode::<Value>(&token, &key, &Validation::default()).is_ok())
+    };
+    assert_eq!((accepts(&*key)?, accepts(&*other)?), (true, false));
     println!("ok - jsonwebtoken signs with the bytes");
 
     let nonce = [0; 12].into();
