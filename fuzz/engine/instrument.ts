@@ -1,10 +1,10 @@
-import type { LoadHook } from 'node:module';
+import type { LoadHookSync } from 'node:module';
 import { parseAst } from 'vite';
 import { branchesOf, literalsOf } from './syntax.js';
 
 /** Loader hook: every module of `dist/src` counts the branches it takes in `globalThis.fuzzEdges`. */
-export const load: LoadHook = async (url, context, nextLoad) => {
-  const loaded = await nextLoad(url, context);
+export const load: LoadHookSync = (url, context, nextLoad) => {
+  const loaded = nextLoad(url, context);
   if (
     !url.includes('/dist/src/') ||
     loaded.format !== 'module' ||

@@ -1,13 +1,14 @@
 // The thread that runs inputs. Another thread supervises it (`supervise.ts`), since an input that hangs blocks this
 // one.
-import { register } from 'node:module';
+import { registerHooks } from 'node:module';
 import { parentPort, workerData } from 'node:worker_threads';
 import { installCounters } from './coverage.js';
+import { load } from './instrument.js';
 import type { FuzzOrder, FuzzReport } from './messages.js';
 import type { Target } from './target.js';
 
 installCounters();
-register('./instrument.js', import.meta.url);
+registerHooks({ load });
 
 const order = workerData as FuzzOrder;
 const tell = (report: FuzzReport): void => parentPort?.postMessage(report);
