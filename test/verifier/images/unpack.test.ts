@@ -12,7 +12,7 @@ async function* piecesOf(archive: Uint8Array): AsyncGenerator<Uint8Array> {
 it('writes nothing outside of the folder, and no folders', async () => {
   const folder = temporaryFolder();
   const before = readdirSync(dirname(folder));
-  const names = ['../up', '/tmp/absolute', 'in/folder', './../up', '.hidden', '..', 'a\\b', './here', 'there'];
+  const names = ['../up', '/tmp/absolute', 'in/folder', './../up', '.hidden', 'a\\b', './here', 'there'];
   await unpack(piecesOf(tarOf(Object.fromEntries(names.map((name) => [name, 'content'])))), folder);
   expect(readdirSync(folder)).toEqual(['here', 'there']);
   expect(readdirSync(dirname(folder)).filter((name) => !before.includes(name) && /^(up|absolute)$/.test(name))).toEqual(
@@ -20,9 +20,9 @@ it('writes nothing outside of the folder, and no folders', async () => {
   );
 });
 
-it('refuses a file that has the name of the folder itself', async () => {
+it.each(['.', '..'])('refuses a file named %s', async (name) => {
   const folder = temporaryFolder();
-  await expect(unpack(piecesOf(tarOf({ '.': 'content' })), folder)).rejects.toMatchObject({
+  await expect(unpack(piecesOf(tarOf({ [name]: 'content' })), folder)).rejects.toMatchObject({
     code: 'IMAGE_NOT_VERIFIABLE',
   });
   expect(readdirSync(folder)).toEqual([]);
