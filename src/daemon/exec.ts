@@ -27,8 +27,9 @@ export function protectMemory(): boolean {
 export function replaceProcess(path: string, argv: readonly string[], variables: ReadonlyMap<string, string>): never {
   // Node ignores these. An ignored signal would stay ignored, while a handled one gets its default action back.
   for (const signal of ['SIGPIPE', 'SIGXFSZ']) process.on(signal, () => undefined);
-  // Node opens standard error when any socket closes, and makes a pipe non-blocking: the program would get EAGAIN.
-  (process.stderr as unknown as Record<string, { setBlocking(on: boolean): void }>)['_handle']?.setBlocking(true);
+  // An import of node:process opens the standard streams, and makes a pipe non-blocking: the program would get EAGAIN.
+  for (const stream of [process.stdin, process.stdout, process.stderr])
+    (stream as unknown as Record<string, { setBlocking(on: boolean): void }>)['_handle']?.setBlocking(true);
   const native = addon();
   for (const [name, value] of variables) process.env[name] = value;
   try {

@@ -119,14 +119,11 @@ describe('a backup', { timeout: 120_000 }, () => {
     await expect(confirmBackup(a.call, old)).rejects.toThrow('is for the previous holders');
     expect(await statusOf(a)).toMatch(/needs a restart +core.backup.holders.*warning +backup .*restart the KMS/s);
 
-    const ofRelease3 = typedCall(async (method) => {
-      if (method === 'Acknowledge') throw new Error('no such method');
-      return method === 'CreateBackup' ? { backup: old } : { ready: true };
-    });
-    await expect(saveBackup(ofRelease3, a.path('old.json'), configuredHolders(config))).rejects.toThrow(
+    const givesOld = typedCall(async (method) => (method === 'CreateBackup' ? { backup: old } : { ready: true }));
+    await expect(saveBackup(givesOld, a.path('old.json'), configuredHolders(config))).rejects.toThrow(
       'other holders',
     );
-    expect((await saveBackup(ofRelease3, a.path('old.json'))).json).not.toHaveProperty('warnings');
+    expect((await saveBackup(givesOld, a.path('old.json'))).json).not.toHaveProperty('warnings');
 
     // The child has used the real clock.
     a.overrides = {};
