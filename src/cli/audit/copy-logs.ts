@@ -12,7 +12,7 @@ import { messageChain } from '../../lib/errors/base.js';
 import { CommandError } from '../../lib/errors/command-error.js';
 import { DurableFiles, isTemporary } from '../../lib/files/durable-files.js';
 import type { AdminCall } from '../shared/admin/admin-client.js';
-import { fetchFile, type RemoteLogs } from './remote-logs.js';
+import { assertOneKms, fetchFile, type RemoteLogs } from './remote-logs.js';
 import { VERIFIED_FILE } from './verified-part.js';
 
 /** Saved bytes that are fetched again. They hold the hash of the last record, which depends on all before it. */
@@ -50,6 +50,7 @@ export async function copyLogs(
   const { logs } = remote;
   const problems: string[] = [];
   const move = async (which: readonly StoredLog[], why: string): Promise<void> => {
+    await assertOneKms(call);
     moved(`${why} now in ${await setAside(folder, which)}`);
   };
   const isPresent = (own: StoredLog): boolean =>

@@ -7,6 +7,8 @@ import { withFields } from '../shared/admin/prpc-messages.js';
 
 /** Milliseconds for one page. */
 const CALL_MS = 30_000;
+/** A balancer that chooses by chance between two KMSs hides one of them from so many calls once in 256 times. */
+const LOOKS = 8;
 
 // The responses choose paths on this machine, so every name is checked.
 const isFileName = (name: string): boolean => firstRecordOf(name) !== null;
@@ -25,6 +27,11 @@ export async function fetchList(call: AdminCall, sign: boolean): Promise<RemoteL
   const hasNames = list.logs.every(({ firstFile, lastFile }) => isFileName(firstFile) && isFileName(lastFile));
   if (!hasNames || !list.alarms.every(({ log }) => /^[0-9a-f]+$/.test(log))) throw malformed();
   return list;
+}
+
+/** Asks again on new connections, since `call` refuses an answer of another KMS. @throws OtherReplica, CommandError */
+export async function assertOneKms(call: AdminCall): Promise<void> {
+  for (let look = 0; look < LOOKS; look++) await fetchList(call, false);
 }
 
 /** The bytes of a file from `from` on; none if the KMS lacks it. @throws CommandError */

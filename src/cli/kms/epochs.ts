@@ -29,6 +29,8 @@ export async function checkAppEpoch(call: AdminCall, appId: string): Promise<Com
 export async function createEpoch(call: AdminCall, replace: boolean, leaked = false): Promise<CommandResult> {
   if (!leaked) return resultOf(await call(Admin.method.createRootEpoch, { replace }, CALL_MS));
   const answer = await call(Admin.method.createRootEpoch, { replace, leaked }, CALL_MS);
+  if (answer.epochs.at(-2)?.leaked !== true)
+    throw new CommandError('REFUSED', 'the newest root does not record the leak, so do not register it');
   // A repetition would make another root, so other problems do not fail this step.
   return { ...resultOf(answer), status: 0 };
 }

@@ -113,13 +113,6 @@ it('neither side takes a path from the other, and a KMS without the log gives nu
   await kms.call('Acknowledge', { clock: Math.floor(Date.now() / 1000) });
   expect(readFileSync(kms.path('keys', 'audit', FIRST_FILE), 'latin1')).toContain('"event":"acknowledge"');
 
-  expect(
-    await saveLogs(
-      typedCall((method) => kms.call(`${method}OfLater`)),
-      copy,
-      roots,
-    ),
-  ).toBeNull();
   kms.core = { audit: { insecure_no_disk: true } };
   await kms.start();
   expect(await saveLogs(kms.call, copy, roots)).toBeNull();

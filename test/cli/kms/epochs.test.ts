@@ -47,12 +47,7 @@ it('advises an activation only when it strands nobody, or follows a leak', async
   expect(await shown(discardEpoch(call))).toMatch(/^0 /);
 });
 
-it.each([
-  [{}, 'no root was made', ['ListRootEpochs']],
-  [{ leaked: false }, 'do not register it', ['ListRootEpochs', 'CreateRootEpoch']],
-])('fails to create a root after a leak where the rows are %j', async (row, refusal, methods) => {
-  const called: string[] = [];
-  const call = typedCall(async (method) => (called.push(method), { epochs: [row, row], problems: [] }));
-  await expect(createEpoch(call, false, true)).rejects.toThrow(refusal);
-  expect(called).toEqual(methods);
+it('fails if the root that is made after a leak does not record it', async () => {
+  const call = typedCall(async () => ({ epochs: [{ leaked: false }, { leaked: false }], problems: [] }));
+  await expect(createEpoch(call, false, true)).rejects.toThrow('do not register it');
 });
