@@ -58,7 +58,7 @@ function isGiven(flag: string): boolean {
 
 /** Returns where the process cannot be replaced, or would lose a descriptor that it needs. */
 async function restartWith(options: readonly string[]): Promise<void> {
-  // A launcher's child ends when the channel to it closes (bin/current-node.mjs), and an argument may name an open file.
+  // A parent may have given it a channel for messages, and an argument may name an open file.
   if (process.channel !== undefined || process.argv.some((word) => /\/fd\/\d+$/.test(word))) return;
   const command = [process.argv0, ...options, ...process.execArgv, ...process.argv.slice(1)];
   if (process.env['LISTEN_FDS'] === undefined) {

@@ -120,9 +120,7 @@ describe('a backup', { timeout: 120_000 }, () => {
     expect(await statusOf(a)).toMatch(/needs a restart +core.backup.holders.*warning +backup .*restart the KMS/s);
 
     const givesOld = typedCall(async (method) => (method === 'CreateBackup' ? { backup: old } : { ready: true }));
-    await expect(saveBackup(givesOld, a.path('old.json'), configuredHolders(config))).rejects.toThrow(
-      'other holders',
-    );
+    await expect(saveBackup(givesOld, a.path('old.json'), configuredHolders(config))).rejects.toThrow('other holders');
     expect((await saveBackup(givesOld, a.path('old.json'))).json).not.toHaveProperty('warnings');
 
     // The child has used the real clock.

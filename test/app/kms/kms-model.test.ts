@@ -9,7 +9,7 @@ import { type Cast, World } from '../../support/model/world.js';
 
 const RUNS = Number(process.env['MODEL_RUNS'] ?? 8);
 const IS_LONG = process.env['MODEL_RUNS'] !== undefined;
-const SEED = Number(process.env['MODEL_SEED'] ?? 1);
+const SEED = Number(process.env['MODEL_SEED'] ?? 2);
 const [HOUR, DAY] = [3600, 86_400];
 
 type Steps = fc.Arbitrary<Step[]>;
