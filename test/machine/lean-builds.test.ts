@@ -152,6 +152,7 @@ describe.each([
   it('has the hash of each program and addon', () => {
     expect(named('file').map(({ name }) => name)).toEqual([
       `bin/${program}`,
+      'lib/dstack/libatomic.so.1',
       'lib/dstack/node',
       expect.stringMatching(/^lib\/dstack\/node_modules\/secp256k1\/.*\.node$/),
       `lib/dstack/prebuilds/linux-${process.arch}/dstack_native.node`,
