@@ -34,7 +34,9 @@ async function questionsTo(machine: VerifiableMachine, platform: DevelopmentPlat
       platform === 'nitro'
         ? mostly(undefined, compose)
         : mostly<Buffer | undefined>(compose, undefined, Buffer.from('{}')),
-    osImage: mostly(machine.osImage, undefined, '00'.repeat(32)),
+    // None of the four knows the simulated firmware of GCP, so they accept that machine only without an image.
+    osImage:
+      platform === 'gcp-tdx' ? mostly(undefined, machine.osImage) : mostly(machine.osImage, undefined, '00'.repeat(32)),
     appId: mostly(undefined, appId, '00'.repeat(20)),
     challenge: mostly(CHALLENGE, undefined, undefined, '00'.repeat(32)),
     reportData: mostly(undefined, undefined, '01'),
