@@ -50,17 +50,20 @@ async function questionsTo(machine: VerifiableMachine, platform: DevelopmentPlat
 
 /** The names without which a verdict must not accept this, worked out from its checks alone. */
 function namesNeeded({ checks }: EvidenceVerdict, platform: DevelopmentPlatform): string[] {
+  const isAffirmed = (wanted: string) => checks.some(({ name, tier }) => name === wanted && tier === 'affirming');
   const ofWarnings = checks.flatMap(({ name, tier, value }): string[] => {
     if (tier !== 'warning') return [];
     if (name === 'tcb-status' || name === 'advisories') return [value].flat().map(String);
+    // Only expected code can vouch that the GPUs are the machine's own.
+    if (name === 'gpus') return [isAffirmed('os-image-hash') ? 'any-application' : 'any-os-image'];
     return name === 'vendor-root'
       ? ['simulated']
       : name === 'certificate'
         ? ['certificate-key']
         : [`no name accepts ${name}`];
   });
-  const isFresh = checks.some(({ name, tier }) => name === 'report-data' && tier === 'affirming');
-  const isBound = checks.some(({ name, tier }) => name === 'binding' && tier === 'affirming');
+  const isFresh = isAffirmed('report-data');
+  const isBound = isAffirmed('binding');
   const ofPlatform = {
     'sev-snp': ['unchecked-firmware'],
     'nitro-tpm': ['nitro-tpm'],
