@@ -26,8 +26,10 @@ if (Number.parseInt(node, 10) < OLDEST_NODE) {
   process.exit(CANNOT_RUN);
 }
 
-if (nghttp2.localeCompare(OLDEST_NGHTTP2, 'en', { numeric: true }) < 0)
+if (nghttp2.localeCompare(OLDEST_NGHTTP2, 'en', { numeric: true }) < 0) {
   console.error(
     `dstack: this Node.js has nghttp2 ${nghttp2}, which lets a stranger crash a service over HTTP/2: ` +
       `use one with nghttp2 ${OLDEST_NGHTTP2} or later, such as the latest from https://nodejs.org.`,
   );
+  process.exit(CANNOT_RUN);
+}

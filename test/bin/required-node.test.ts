@@ -53,11 +53,11 @@ test.each([
   ['1.68.0', true],
   ['1.68.1', false],
   ['1.100.0', false],
-])('a command runs on Node 26.0.0 with nghttp2 %s, and warns: %s', (nghttp2, warns) => {
+])('Node 26.0.0 with nghttp2 %s is refused: %s', (nghttp2, isRefused) => {
   expect(run('bin/dstack.mjs --version', { node: '26.0.0', nghttp2 })).toEqual({
-    status: 0,
-    stdout: expect.stringMatching(/^\d+\.\d+\.\d+ /),
-    stderr: warns ? expect.stringMatching(/^dstack: .* lets a stranger crash a service.*\n$/) : '',
+    status: isRefused ? 2 : 0,
+    stdout: isRefused ? '' : expect.stringMatching(/^\d+\.\d+\.\d+ /),
+    stderr: isRefused ? expect.stringMatching(/^dstack: .* lets a stranger crash a service.*\n$/) : '',
   });
 });
 

@@ -22,7 +22,7 @@ async function serve(text: (call: number) => string = () => TEXT) {
     audit: () => void answers++,
     watchShares: (resource, shares) => void (resource === 'body_bytes' && (budget = shares)),
   });
-  const listener = await listenTcp({ host: '127.0.0.1', port: 0 }, { handler, cleartextHttp2: true });
+  const listener = await listenTcp({ host: '127.0.0.1', port: 0 }, { handler });
   onTestFinished(() => listener.stop(0));
   const reader = (...request: readonly (string | Uint8Array)[]) => {
     const { socket } = new RawClient(listener).send(...request);

@@ -39,7 +39,6 @@ import { certificateEnds } from '../../http/listen/certificate-renewal.js';
 import { type CollateralSources, createCollateralSources, givenSources } from '../collateral-sources.js';
 import { externalAccess } from '../../guest-agent/provisioning/external-access.js';
 import type { Log } from '../../lib/log/log.js';
-import { warnOfOldNode } from '../../http/listen/cleartext-http2.js';
 import { readCompose, readSysConfig } from '../../guest-agent/provisioning/machine-files.js';
 import { checkStart, unpinnedKmsWarning } from './start-checks.js';
 import { shutdownOf } from './shutdown.js';
@@ -92,7 +91,6 @@ export async function prepare(
   server: ServerMetrics,
 ): Promise<{ services: AgentServices; sources: CollateralSources; identity: AgentIdentity }> {
   const { core } = config;
-  warnOfOldNode(log);
   const clock = clockOf(overrides);
   const random = overrides.random ?? randomBytes;
   const compose = readCompose(config, (mistake) => log.warn({}, mistake));

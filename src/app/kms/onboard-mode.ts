@@ -17,7 +17,6 @@ import { locationOfKeys } from '../../kms/store/open-key-store.js';
 import { adoptServedRecord } from '../../kms/store/served-epochs-file.js';
 import { recordRestore } from './audit.js';
 import type { KmsServices } from './services.js';
-import { warnOfOldNode } from '../../http/listen/cleartext-http2.js';
 import { auditTo } from '../../http/call-log.js';
 import { openapiUrl } from '../../http/rest/openapi-url.js';
 import { pageUrls } from '../../http/rest/page-urls.js';
@@ -83,7 +82,6 @@ export async function openOnboardLife(
 ): Promise<Listener> {
   const { config, evidence, verifier, policy, rules, log, build, readiness } = services;
   const { siteName, enforceSelfAuthorization, onboard, rpc } = config;
-  warnOfOldNode(log);
   const info = { evidence, verifier, authorizer: policy.forAnybody ?? policy.authorizer, siteName };
   const status = onboardStatusUrl({
     onboarding,

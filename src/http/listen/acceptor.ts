@@ -4,7 +4,6 @@ import type { Duplex } from 'node:stream';
 import { type Peer, unattested } from '../caller/caller.js';
 import { fairnessKey } from '../caller/peer-key.js';
 import type { CallerIdentification, PeerInfo } from '../caller/peer-info.js';
-import { cleartextHttp2Refusal } from './cleartext-http2.js';
 import { isGrpcJava, withMaskedAuthority } from './grpc-java.js';
 import { DEFAULT_LISTEN_LIMITS, type ListenLimits, type ListenOptions } from './listener.js';
 import { detectProtocol } from './preface.js';
@@ -38,7 +37,6 @@ export class Acceptor {
   readonly limits: ListenLimits;
   readonly #identification: CallerIdentification;
   readonly #wire: WireServers;
-  readonly #cleartextHttp2: boolean;
   readonly #state: DrainState = { draining: false, sendsAway: false, streams: new Set() };
   readonly #places: Places;
   readonly #sockets = new Set<Socket>();
@@ -56,7 +54,6 @@ export class Acceptor {
     };
     this.#places = new Places(this.limits.maxConnections, this.limits.peerShare, options.watchShares);
     this.#wire = new WireServers(options, this.limits);
-    this.#cleartextHttp2 = options.cleartextHttp2 ?? cleartextHttp2Refusal() === null;
   }
 
   /** Registers a new connection. Returns null, and closes it, when there is no place for it. */
@@ -101,13 +98,13 @@ export class Acceptor {
   /** The same for a socket that is registered. */
   serveCleartext(socket: Socket, peer: Peer, place: Place): void {
     const info = { peer, tlsSocket: null, certificate: null };
-    const mayBeJava = peer.kind === 'unix' && this.#cleartextHttp2;
+    const mayBeJava = peer.kind === 'unix';
     const needsMore = (seen: Buffer): boolean => mayBeJava && isGrpcJava(seen) === 'incomplete';
     detectProtocol(socket, this.limits.headersTimeout, needsMore, (protocol, seen) => {
       this.heard(socket);
       const frames = mayBeJava && protocol === 'h2' && isGrpcJava(seen) === true ? withMaskedAuthority(socket) : socket;
       // An HTTP/1.1 server takes the HTTP/2 preface for a malformed request, and answers it as one.
-      this.serve(socket, info, this.#cleartextHttp2 ? protocol : 'h1', place, frames);
+      this.serve(socket, info, protocol, place, frames);
     });
   }
 

@@ -69,8 +69,6 @@ export interface ListenOptions extends Partial<CallerIdentification> {
   readonly trustedProxies?: readonly Subnet[] | undefined;
   /** Warned of missing and unexpected PROXY protocol headers, and of floods. */
   readonly log?: Pick<Log, 'warn'>;
-  /** Cleartext listeners also speak HTTP/2 (default: where it is safe, see `cleartextHttp2Refusal`). */
-  readonly cleartextHttp2?: boolean;
   /** Begins a TLS handshake when it is the turn of the peer (default: at once). */
   readonly inTurn?: (peer: string, work: () => void) => void;
 }
