@@ -2,15 +2,20 @@ import { parseHex } from '../../lib/encoding/hex.js';
 import { isJsonObject } from '../../lib/encoding/json-fields.js';
 import { readJson } from '../../lib/encoding/json.js';
 import { tryRead } from '../../lib/errors/format-error.js';
+import { KEY_PROVIDERS, type MeasuredProvider } from '../key-providers.js';
 
 /** The root CA key of the KMS that a `key-provider` event names; null for any other provider. */
 export function kmsRootIn(payload: Uint8Array | string): Uint8Array | null {
-  const id = kmsIn(payload)?.['id'];
+  const id = providerIn(payload, 'kms')?.['id'];
   return typeof id === 'string' && id !== '' ? parseHex(id) : null;
 }
 
 /** True if a `key-provider` event says that the keys are from a KMS, with or without its root. */
-export const namesKms = (payload: Uint8Array | string): boolean => kmsIn(payload) !== null;
+export const namesKms = (payload: Uint8Array | string): boolean => providerIn(payload, 'kms') !== null;
+
+/** True if a `key-provider` event says that the keys are from an SGX enclave on the machine's host. */
+export const namesLocalProvider = (payload: Uint8Array | string): boolean =>
+  providerIn(payload, KEY_PROVIDERS.local.measured) !== null;
 
 /** The reason why `kmsRootIn` finds none. */
 export function whyNoKmsRoot(payload: Uint8Array | string): string {
@@ -19,7 +24,7 @@ export function whyNoKmsRoot(payload: Uint8Array | string): string {
     : 'the evidence names no KMS as the source of its keys';
 }
 
-function kmsIn(payload: Uint8Array | string): Readonly<Record<string, unknown>> | null {
+function providerIn(payload: Uint8Array | string, name: MeasuredProvider): Readonly<Record<string, unknown>> | null {
   const provider = tryRead(() => readJson(payload));
-  return isJsonObject(provider) && provider['name'] === 'kms' ? provider : null;
+  return isJsonObject(provider) && provider['name'] === name ? provider : null;
 }

@@ -4,6 +4,7 @@ import { CollateralError } from '../../lib/errors/collateral-error.js';
 import type { Waiver } from './accepted-names.js';
 import { checkOf, type Findings, isEnclave, isSevSnp, notAttestedConnection } from './check.js';
 import type { Need } from './input-names.js';
+import { LOCAL_PROVIDER } from './kms.js';
 import type { Asked } from './rows.js';
 import type { Check, CheckName, Refusal } from './verdict.js';
 
@@ -83,6 +84,12 @@ function demandOn({ name, tier, value }: Check, { checks, details }: Found, aske
       );
     case 'kms-root':
       if (tier === 'none') return null;
+      if (value === LOCAL_PROVIDER)
+        return waivable(
+          'unpinned-kms',
+          missing,
+          'the compose file pins no local key provider, so the host may run its own',
+        );
       if (value === null)
         return waivable('unpinned-kms', missing, 'the machine pins no KMS root, so its host may have chosen the KMS');
       return {

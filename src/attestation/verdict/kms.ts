@@ -7,15 +7,17 @@ import { readJson } from '../../lib/encoding/json.js';
 import { AppraisalError } from '../../lib/errors/appraisal-error.js';
 import { tryRead } from '../../lib/errors/format-error.js';
 import type { AppInfo } from '../../lib/x509/app-info-extension.js';
-import { kmsRootIn, namesKms, whyNoKmsRoot } from '../event-log/kms-root.js';
+import { kmsRootIn, namesKms, namesLocalProvider, whyNoKmsRoot } from '../event-log/kms-root.js';
 import type { ExpectedBytes } from './expected-values.js';
 import type { Check } from './verdict.js';
 
 const name = 'kms-root';
+/** The value of the check for a local key provider that nothing pins. */
+export const LOCAL_PROVIDER = 'local-provider';
 
 /**
  * The check `kms-root`, unless the machine has no KMS or the expected measurement covers its root. It is a warning if
- * nothing says which KMS is right.
+ * nothing says which KMS or local key provider is right.
  * @param application null unless a hardware signature covers it
  * @param composeFile the verifier's copy, if it has one
  */
@@ -27,9 +29,13 @@ export function kmsChecks(
   const provider = application?.keyProviderInfo ?? '';
   const root = kmsRootIn(provider);
   if (kmsRoot !== null) return [root === null ? refused(null, whyNoKmsRoot(provider)) : compared(root, kmsRoot)];
-  if (application === null || !namesKms(provider) || (mrAggregated !== null && root !== null)) return [];
+  if (application === null) return [];
   const isMeasured = composeFile !== null && equalBytes(sha256(composeFile), application.composeHash);
   const pin = isMeasured ? pinIn(composeFile) : null;
+  // The host runs the local provider. No option names one, so only the compose file can show that it is not pinned.
+  if (namesLocalProvider(provider) && isMeasured && pin === null && mrAggregated === null)
+    return [{ name, tier: 'warning', value: LOCAL_PROVIDER, refusal: null }];
+  if (!namesKms(provider) || (mrAggregated !== null && root !== null)) return [];
   // SEV-SNP measures a root only if the host names one. The guest enforces the pin in any case.
   if (pin !== null) return [compared(root ?? pin, [pin])];
   return [{ name, tier: 'warning', value: root && hex(root), refusal: null }];

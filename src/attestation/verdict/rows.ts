@@ -3,6 +3,7 @@ import { behindText } from '../dcap/components-behind.js';
 import { checkOf, type Findings, firstRefusal, isEnclave } from './check.js';
 import { isTolerated } from './gpus.js';
 import { caveatOfBasis } from './image-basis.js';
+import { LOCAL_PROVIDER } from './kms.js';
 import { isUndecided } from './summary.js';
 import type { Check, CheckName, Row, RowName } from './verdict.js';
 
@@ -200,6 +201,8 @@ function platform(check: Check, project: Check): Row {
 /** The last digits: all P-256 public keys begin alike. */
 function kms(check: Check): Row {
   if (check.tier === 'none') return notChecked('KMS', 'an enclave does not measure it: only its image can pin a root');
+  if (check.value === LOCAL_PROVIDER && check.refusal === null)
+    return plain('KMS', check, 'none, and the local key provider is not pinned: the host may run its own');
   if (check.tier === 'warning') return plain('KMS', check, "not expected or pinned: the keys may be from the host's");
   return failed('KMS', check) ?? passed('KMS', `root ending in ${String(check.value).slice(-16)}`);
 }

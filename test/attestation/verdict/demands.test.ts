@@ -26,6 +26,7 @@ it.each<[string, Check[], string]>([
   ['any-os-image', [check('os-image-hash', 'none')], 'EXPECTATION_MISSING'],
   ['unpinned-kms', [check('kms-root', 'warning', 'c5')], 'EXPECTATION_MISSING'],
   ['unpinned-kms', [check('kms-root', 'warning')], 'EXPECTATION_MISSING'],
+  ['unpinned-kms', [check('kms-root', 'warning', 'local-provider')], 'EXPECTATION_MISSING'],
   ['root-keys', [OLD, check('binding', 'affirming', 'KMS root keys')], 'EXPECTATION_MISSING'],
   ['certificate-key', [OLD, check('binding', 'affirming', 'certificate key')], 'EXPECTATION_MISSING'],
   ['development-image', [check('image-type', 'warning')], 'WARNING_NOT_ACCEPTED'],

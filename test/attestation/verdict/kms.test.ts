@@ -45,3 +45,12 @@ it('asks a machine with another provider for a root only if one is listed', () =
   expect(outcome({ name: 'tpm', id: ROOT }, {}, null)).toBe('no check');
   expect(outcome({ name: 'tpm', id: ROOT }, { kmsRoots: [ROOT] }, null)).toMatch(/names no KMS/);
 });
+
+it.each<[string, Expected, string | null, string]>([
+  ['a compose file without a pin', {}, pinning(''), 'warning'],
+  ['a pin, which the guest enforces', {}, pinning('ab'.repeat(32)), 'no check'],
+  ['a measurement, which covers the provider', MEASUREMENT, pinning(''), 'no check'],
+  ['no compose file', {}, null, 'no check'],
+])('a machine with a local key provider and %s', (_, expected, compose, said) => {
+  expect(outcome({ name: 'local-sgx', id: 'ab'.repeat(32) }, expected, compose)).toBe(said);
+});
