@@ -5,6 +5,7 @@ import { getCACertificates, setDefaultCACertificates } from 'node:tls';
 import { promisify } from 'node:util';
 import { Agent, request } from 'undici';
 import { expect, it, onTestFinished } from 'vitest';
+import { getKmsStatus } from '../../src/cli/kms/administer.js';
 import { tryPolicy } from '../../src/cli/kms/check/policy.js';
 import { editPolicies } from '../../src/cli/policy/edit.js';
 import { completedConfig } from '../support/kms/completed-config.js';
@@ -109,6 +110,7 @@ it.each([
     const shows = async (status: string, detail: RegExp, ofChecker: string): Promise<void> => {
       await expect.poll(check, SETTLED).toMatchObject({ status, detail: expect.stringMatching(detail) });
       expect(await kms.key(app)).toEqual(key);
+      expect((await getKmsStatus(kms.call)).status).toBe(ofChecker === 'failed' ? 1 : 0);
       expect(await tryPolicy(completedConfig({ core }, 'test'))).toMatchObject({ status: ofChecker });
     };
     await expect.poll(check, SETTLED).toMatchObject({ status: 'ok' });

@@ -19,7 +19,10 @@ interface AdminOptions {
 export function kmsAdminCommands(): readonly Command[] {
   return [
     adminCommand('status', 'what the KMS is doing, and why it is not ready')
-      .addHelpText('after', '\nExit status: 0 ready, 1 not ready, 2 used wrongly, 3 the KMS does not answer.')
+      .addHelpText(
+        'after',
+        '\nExit status: 0 ready; 1 not ready, or a revocation may not be in force; 2 used wrongly;\n3 the KMS does not answer.',
+      )
       .action((options: AdminOptions) => administer(options, async (call) => (await commands()).getKmsStatus(call))),
     adminCommand('reload', 'read configuration and policy files again, and tell what has changed')
       .addHelpText(

@@ -6,10 +6,11 @@ import type { AdminCall } from '../shared/admin/admin-client.js';
 import { sentJson, withFields } from '../shared/admin/prpc-messages.js';
 import { describeComparison } from '../../kms/replicas/peer-state.js';
 
-/** `dstack kms status`. The exit status is 1 when load balancers send callers elsewhere. */
+/** `dstack kms status`. The exit status is 1 when load balancers send callers elsewhere, or a revocation may be void. */
 export async function getKmsStatus(call: AdminCall): Promise<CommandResult> {
   const status = await call(Admin.method.getStatus);
   const { life, ready, version, checks } = status;
+  const risks = checks.filter(({ risksRevocation }) => risksRevocation).map(({ name }) => name);
   return {
     text: [
       ...table([
@@ -26,9 +27,10 @@ export async function getKmsStatus(call: AdminCall): Promise<CommandResult> {
           detail.startsWith(reason) ? detail : [reason, detail].filter((text) => text !== '').join(': '),
         ]),
       ),
+      ...(risks.length === 0 ? [] : ['', `A revocation may not be in force. Mend this first: ${risks.join(', ')}.`]),
     ],
     json: sentJson(status),
-    status: ready ? 0 : 1,
+    status: ready && risks.length === 0 ? 0 : 1,
   };
 }
 

@@ -38,6 +38,8 @@ export interface Problem {
   readonly reason: string;
   /** For operators; "" for nothing more. */
   readonly detail: string;
+  /** The KMS may still give keys that a revocation, or the steps after a leak, should have ended. */
+  readonly risksRevocation?: boolean;
 }
 
 /** Looks at one condition; null when all is well. Runs for every request to `/ready`, so it must be cheap. */

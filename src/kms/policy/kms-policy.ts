@@ -103,7 +103,9 @@ export function createKmsPolicy(config: KmsConfig, version: string, log: Log): K
     reload,
     warnings: () => [
       ...files.flatMap(({ mistakes: detail }): Problem[] =>
-        detail === null ? [] : [{ status: 'warning', reason: 'the policy has a mistake', detail }],
+        detail === null
+          ? []
+          : [{ status: 'warning', reason: 'the policy has a mistake', detail, risksRevocation: true }],
       ),
       ...(deciding.warnings?.() ?? []),
       ...seenRevision.warnings(),

@@ -253,14 +253,18 @@ export class Epochs {
   #problem(): Problem | null {
     const { problem } = this.served;
     const { keyring } = this.live;
-    return (
-      warning('a leaked root is current again', returnToLeak(keyring, keyring.currentEpoch, this.served)) ??
+    const leaked = returnToLeak(keyring, keyring.currentEpoch, this.served);
+    const rollbacks = appRollbacks(this.#apps);
+    const unchecked = this.#apps.pollProblems();
+    const first =
+      warning('a leaked root is current again', leaked) ??
       warning('a new epoch cannot be recorded, so its keys are refused', problem === null ? [] : [problem]) ??
-      warning('the policy went back to a retired epoch of an application', appRollbacks(this.#apps)) ??
+      warning('the policy went back to a retired epoch of an application', rollbacks) ??
       warning('replicas disagree about epochs', this.comparison.problems) ??
       warning('the next root cannot be activated safely', this.#nextActivation.problems) ??
-      warning('leaks are not checked', this.#apps.pollProblems())
-    );
+      warning('leaks are not checked', unchecked);
+    const isRisky = [leaked, rollbacks, unchecked].some(({ length }) => length > 0);
+    return first !== null && isRisky ? { ...first, risksRevocation: true } : first;
   }
 }
 

@@ -113,10 +113,12 @@ function collateralProblems({ sources, withoutAmdList, config }: WatchedServices
       `none of ${[...withoutAmdList].join(', ')} has passed since: ${WITHOUT_AMD_LIST}`,
     );
   if (sources.hasUnreadRevocations())
-    warn(
-      'stored revocations cannot be read, so revoked machines may get keys',
-      'mend the disk of collateral_cache_dir, or the file in it that the log names',
-    );
+    problems.push({
+      status: 'warning',
+      reason: 'stored revocations cannot be read, so revoked machines may get keys',
+      detail: 'mend the disk of collateral_cache_dir, or the file in it that the log names',
+      risksRevocation: true,
+    });
   const age = sources.state()?.oldestSeconds ?? 0;
   if (age >= (1 + MISSED_REFRESHES) * config.attestation.collateralCache.refreshSeconds)
     warn('collateral cannot be refreshed', `some of it was confirmed ${Math.floor(age / 3600)} hours ago`);
@@ -179,7 +181,12 @@ function together(results: readonly (Problem | null)[]): Problem | null {
   const problems = results.filter((problem) => problem !== null);
   if (problems.length === 0) return null;
   const all = (field: 'reason' | 'detail'): string => [...new Set(problems.map((one) => one[field]))].join('; ');
-  return (problems.some(({ status }) => status === 'failed') ? failed : warning)(all('reason'), all('detail'));
+  return {
+    status: problems.some(({ status }) => status === 'failed') ? 'failed' : 'warning',
+    reason: all('reason'),
+    detail: all('detail'),
+    ...(problems.some((one) => one.risksRevocation) && { risksRevocation: true }),
+  };
 }
 
 const time = (seconds: number): string => new Date(seconds * 1000).toISOString();

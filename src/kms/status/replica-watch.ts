@@ -102,7 +102,8 @@ export class ReplicaWatch {
       .flatMap(([url, { lasting }]) => (lasting.length > 0 ? [differsIn(url, lasting)] : []))
       .join('; ');
     if (detail === '') return null;
-    return { status: 'warning', reason: 'replicas differ', detail: `${detail}. ${HOW_TO_AGREE}` };
+    const risksRevocation = this.withOtherPolicy.length > 0;
+    return { status: 'warning', reason: 'replicas differ', detail: `${detail}. ${HOW_TO_AGREE}`, risksRevocation };
   }
 
   /**

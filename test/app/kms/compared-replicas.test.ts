@@ -153,6 +153,7 @@ describe('replicas', { timeout: 120_000 }, () => {
       `warning replicas differ: ${a.url} differs from this KMS in policy. A caller can choose the least strict replica, so follow docs/guides/operations.md#replicas-that-differ`,
     ]);
     expect(JSON.parse(await page(c, '/ready'))).toMatchObject({ ready: true });
+    expect((await getKmsStatus(c.call)).status).toBe(1);
     expect((await c.epochs()).problems).toEqual([expect.stringContaining(`${a.url} has another policy`)]);
     expect((await checkKms(c.writeConfig(), {})).text.join('\n')).toMatch(/warning +replica .*differs in policy/);
 

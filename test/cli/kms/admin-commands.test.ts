@@ -45,6 +45,8 @@ describe('the commands for a running KMS', () => {
       { changes: [], need_restart: ['core.site_name'], problems: [expect.stringContaining('is not valid JSON')] },
     ]);
 
+    expect(await at('status')).toEqual([1, expect.stringMatching(/serving, ready[^]*may not be in force.*: policy/)]);
+
     expect(await at('drain')).toEqual([0, expect.stringContaining('not ready any more')]);
     expect((await client.get('/ready')).status).toBe(503);
     expect(await at('status')).toEqual([1, expect.stringMatching(/failed +in service +taken out of service/)]);

@@ -45,6 +45,9 @@ const WORDS: ReadonlyMap<string, readonly [reason: string, remedy: string]> = ne
   ['database-certificate-unknown', ['cannot read the certificate of a database server', 'see its log']],
 ]);
 
+/** With these, the service may decide by another policy than the one that was last written. */
+const NOT_CURRENT: ReadonlySet<string> = new Set<Concern>(['stale', 'mistake', 'went-back', 'database']);
+
 const answer = z.object({
   policyFileCalls: z.number(),
   concerns: z.array(z.string().regex(/^[\w-]{1,64}$/)).max(16),
@@ -63,6 +66,6 @@ export function concernsIn(json: unknown): readonly ServiceWarning[] {
     const lost = code === 'went-back' ? rememberedIn(json) : null;
     const step = lost === null ? remedy : `it has served revision ${lost.number}. ${recoveryAdvice(lost)}`;
     const detail = `${reason}: ${step.replace('<end>', ends.get(code) ?? 'an unknown time')}`;
-    return { code, status: 'warning', reason, detail };
+    return { code, status: 'warning', reason, detail, ...(NOT_CURRENT.has(code) && { risksRevocation: true }) };
   });
 }
