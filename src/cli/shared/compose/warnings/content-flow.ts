@@ -10,6 +10,8 @@ export interface Origin {
   /** The content comes in at this place. Without one, it is the machine's, and the place is where it is run. */
   readonly place?: string;
   readonly name: string;
+  /** It is from a server that is no service of the application. */
+  readonly isDownload?: boolean;
 }
 
 export interface Run {
@@ -27,6 +29,9 @@ const OBEYED =
   /\/\.ssh(\/authorized_keys2?)?$|^\/(etc\/(passwd|shadow|sudoers|ssh\/|supervisor|nginx\/(nginx\.conf|conf\.d))|(etc|run)\/systemd\/)/;
 /** A file with such a name is there to be run, whichever program loads it. */
 const NAMED_AS_CODE = /\.(py[cw]?|[cm]?[jt]s|(ba)?sh|rb|php|pl|lua|jar|war|so|wasm)$/;
+const NAMED_AS_DATA = /\.(jsonl?|[ct]sv|parquet|gguf|safetensors)$/;
+/** A host name without a dot is that of a Compose service. */
+const URL_OF_SERVICE = /^https?:\/\/[a-z][\w-]*(:\d+)?(\/|$)/;
 const URL_WITH_PATH = /^https?:\/\/[^/]+\//;
 const DIGEST = /(?<![\w:/])[0-9a-f]{32,128}(?!\w)/i;
 const HASHES = /\b(md5|sha\d*|b2)sum\b|\bopenssl\b/;
@@ -80,6 +85,13 @@ export class ContentFlow {
     for (const [path, origin] of this.files)
       if ([LOADED, OBEYED, NAMED_AS_CODE].some((kind) => kind.test(path))) this.#run(origin ?? undefined);
     return this.#runs;
+  }
+
+  /** No list has every program that runs a file. So a saved download counts as code, unless it is checked or named like data. */
+  savedDownloads(): readonly Origin[] {
+    return [...this.files].flatMap(([path, origin]) =>
+      origin?.isDownload === true && !this.#checked.has(origin) && !NAMED_AS_DATA.test(path) ? [origin] : [],
+    );
   }
 
   originAt(path: string): Origin | undefined {
@@ -179,7 +191,8 @@ export class ContentFlow {
     const downloads = downloadsOf(known);
     if (downloads === null && named.some((text) => URL_WITH_PATH.test(text) && NAMED_AS_CODE.test(text)))
       this.#run({ place: this.#place, name: 'a URL' });
-    const output = downloads === null ? read : { place: this.#place, name: `a download by ${known[0]}` };
+    const isDownload = !operands.some((text) => URL_OF_SERVICE.test(text));
+    const output = downloads === null ? read : { place: this.#place, name: `a download by ${known[0]}`, isDownload };
     const written = output === SEALED ? { place: this.#place, name: 'a file with a sealed value' } : output;
     for (const target of [...(downloads ?? copiesOf(known)), ...redirected('>')])
       if (written !== undefined && !/^(-|\d?|\/dev\/.*)$/.test(target)) this.files.set(this.#resolve(target), written);

@@ -17,15 +17,23 @@ export function* foreignCodeWarnings(application: Application): Iterable<Finding
   const machine = machineOf(application);
   const services = [...application.services];
   // One service may download into a volume what another runs.
-  const written = services.flatMap(([name, service]) => [
-    ...inVolumes(service, containerOf(name, service, application, machine, [])),
-  ]);
+  const alone = services.map(([name, service]) => ({
+    service,
+    flow: containerOf(name, service, application, machine, []),
+  }));
+  const written = alone.flatMap(({ service, flow }) => [...inVolumes(service, flow)]);
   const flows = services.map(([name, service]) => containerOf(name, service, application, machine, written));
   const causes = { certain: new Groups(), possible: new Groups() };
   for (const { origin, place, isCertain } of [machine, ...flows].flatMap((flow) => flow.runs()))
     causes[isCertain ? 'certain' : 'possible'].add(origin.place ?? place, origin.name);
-  for (const [place, names] of causes.certain) {
-    const cause = `code that is not measured runs from ${listed(names)}`;
+  const refused = new Map<string, string>();
+  for (const { place = '', name } of [machine, ...alone.map(({ flow }) => flow)].flatMap((flow) =>
+    flow.savedDownloads(),
+  ))
+    refused.set(place, `${name} is saved without a checksum, and any program may run it`);
+  for (const [place, names] of causes.certain)
+    refused.set(place, `code that is not measured runs from ${listed(names)}`);
+  for (const [place, cause] of refused) {
     yield `${place}: ${cause}`;
     yield { place, cause };
   }

@@ -52,9 +52,8 @@ export function downloadsOf([program, ...operands]: Call): string[] | null {
   if (named.length > 0 || (isCurl && valuesOf(operands, 'O', 'remote-name').length === 0)) return named;
   const [folder = '.'] = valuesOf(operands, 'P', 'directory-prefix|output-dir');
   // A server or a variable may choose the name, so an unknown one stands for the whole folder.
-  return plain(operands, /^(-P|--directory-prefix|--output-dir)$/).map((url) =>
-    posix.basename(url).includes('\0') ? folder : posix.join(folder, posix.basename(url)),
-  );
+  const urls = plain(operands, /^(-P|--directory-prefix|--output-dir)$/).filter((text) => /[./\0]/.test(text));
+  return urls.map((url) => (posix.basename(url).includes('\0') ? folder : posix.join(folder, posix.basename(url))));
 }
 
 /** Gives the files and folders into which a call writes the content that it reads. */

@@ -71,6 +71,10 @@ it.each([
   `deno run -A ${URL}/a.ts`,
   `run -A ${URL}/a.ts`,
   `wget ${URL}/app.py && streamlit run app.py`,
+  `git clone ${URL}/a.git /app && streamlit run /app/app.py`,
+  'aws s3 sync s3://a/release /app && gunicorn --chdir /app wsgi:app',
+  `wget -O /opt/Api.dll ${URL}/a && dotnet /opt/Api.dll`,
+  `wget ${URL}/a.zip && unzip a.zip -d /opt/a && some-program`,
   'docker run --rm -v /a:/a -e A=1 alpine:latest true',
 ])('is certain of %j', (script) => {
   for (const [place, { places }] of everywhere(script)) expect(places).toEqual([place]);
@@ -93,6 +97,9 @@ it.each([
   `curl -o /data.json ${URL} && node app.js /data.json`,
   `curl ${URL} | python3 -c 'import sys'`,
   `curl ${URL} | grep node`,
+  `wget -T 5 ${URL}/sales.csv && streamlit run app.py`,
+  `curl -o /a.bin ${URL} && echo "${SUM}  /a.bin" | sha256sum -c && app /a.bin`,
+  'wget -q http://web:3000/health',
   'app https://example.sh',
   `curl -fs ${URL}/app.js > /dev/null`,
   `token=$(curl ${URL} | jq -r .token); app "$token"`,
@@ -124,15 +131,18 @@ it.each([
 });
 
 it.each([
-  ['node /code/a.js', ['services.fetch.command']],
-  ['node /app/a.js /code/data.json', []],
+  ['node /code/a.json', ['services.fetch.command']],
+  ['node /app/a.js /code/a.json', []],
 ])('follows a download through a volume to %j', (command, places) => {
-  const fetch = { image: IMAGE, command: `git clone ${URL} /out`, volumes: ['shared:/out'] };
+  const fetch = { image: IMAGE, command: `curl -o /out/a.json ${URL}`, volumes: ['shared:/out'] };
   const services = { web: { image: IMAGE, command, volumes: [SOCKET, 'shared:/code'] }, fetch };
   const compose = readDockerCompose(Buffer.from(JSON.stringify({ services, volumes: { shared: {} } })));
   expect(unmeasuredCodeOf(compose, { key_provider: 'local' }).map(({ place }) => place)).toEqual(places);
 });
 
-it.each(['a=$a$a;', 'eval ', 'sh -c "$(', 'cd a;', 'curl -O a/b|', '-- '])('ends on a script of many %j', (part) => {
-  expect(findings({}, { pre_launch_script: `a=b; ${part.repeat(5000)}` }).places).toEqual([]);
-});
+it.each(['a=$a$a;', 'eval ', 'sh -c "$(', 'cd a;', 'curl -O a/b.csv|', '-- '])(
+  'ends on a script of many %j',
+  (part) => {
+    expect(findings({}, { pre_launch_script: `a=b; ${part.repeat(5000)}` }).places).toEqual([]);
+  },
+);
