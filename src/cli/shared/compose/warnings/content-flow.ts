@@ -1,7 +1,15 @@
 // Follows content that is not measured through shell commands: through pipes, variables and files, to where it is run.
 import { posix } from 'node:path';
 import { type Command, literalCommand, readShell, type Word } from '../shell.js';
-import { type Call, codeOf, copiesOf, downloadsOf, registryCodeOf } from './known-programs.js';
+import {
+  type Call,
+  codeOf,
+  copiesOf,
+  downloadsOf,
+  followsBranch,
+  maySaveInput,
+  registryCodeOf,
+} from './known-programs.js';
 import { callOf, nameOf, SHELL } from './shell-programs.js';
 import { LOADS_CODE } from './special-variables.js';
 
@@ -29,13 +37,14 @@ const OBEYED =
   /\/\.ssh(\/authorized_keys2?)?$|^\/(etc\/(passwd|shadow|sudoers|ssh\/|supervisor|nginx\/(nginx\.conf|conf\.d))|(etc|run)\/systemd\/)/;
 /** A file with such a name is there to be run, whichever program loads it. */
 const NAMED_AS_CODE = /\.(py[cw]?|[cm]?[jt]s|(ba)?sh|rb|php|pl|lua|jar|war|so|wasm)$/;
-const NAMED_AS_DATA = /\.(jsonl?|[ct]sv|parquet|gguf|safetensors)$/;
+const NAMED_AS_DATA = /(?<!\/package)\.(jsonl?|[ct]sv|parquet|gguf|safetensors)$/;
 /** A host name without a dot is that of a Compose service. */
 const URL_OF_SERVICE = /^https?:\/\/[a-z][\w-]*(:\d+)?(\/|$)/;
 const URL_WITH_PATH = /^https?:\/\/[^/]+\//;
 const DIGEST = /(?<![\w:/])[0-9a-f]{32,128}(?!\w)/i;
 const HASHES = /\b(md5|sha\d*|b2)sum\b|\bopenssl\b/;
 const UNKNOWN_FOLDER = '/\0';
+const UNKNOWN_FILE = '/\0\0';
 const [MAX_DEPTH, MAX_LEVELS, MAX_TEXT] = [4, 24, 1024];
 
 /** `ShellUses` reports a sealed value that is run directly, so this one counts only once it is in a file. */
@@ -193,6 +202,8 @@ export class ContentFlow {
       this.#run({ place: this.#place, name: 'a URL' });
     const isDownload = !operands.some((text) => URL_OF_SERVICE.test(text));
     const output = downloads === null ? read : { place: this.#place, name: `a download by ${known[0]}`, isDownload };
+    if (followsBranch(known)) this.#run(output);
+    if (piped?.isDownload === true && maySaveInput(known)) this.files.set(UNKNOWN_FILE, piped);
     const written = output === SEALED ? { place: this.#place, name: 'a file with a sealed value' } : output;
     for (const target of [...(downloads ?? copiesOf(known)), ...redirected('>')])
       if (written !== undefined && !/^(-|\d?|\/dev\/.*)$/.test(target)) this.files.set(this.#resolve(target), written);

@@ -32,18 +32,35 @@ const REMOTE = /^(?!file:)([a-z][\w+]*:\/\/|[\w@.-]+:|\0\w*\0\.?$)/;
 /** The clients of storage services all take a verb such as `cp`, then a remote source, and the target last. */
 function remoteCopiesOf([program, ...operands]: Call): string[] | null {
   const words = [program, ...plain(operands)];
-  const verb = words.slice(0, 4).findIndex((word) => /^(s?cp|copy(to|url)?|r?sync|get|download)$/.test(word));
+  const verb = words.findIndex((word) => /^(s?cp|copy(to|url)?|r?sync|get|download)$/.test(word));
   if (verb === -1 || program === 'cp' || program === 'docker') return null;
   const [source = '', target = '.'] = words.slice(verb + 1);
   return REMOTE.test(source) && !REMOTE.test(target) ? copiesOf(['cp', source, target]) : null;
 }
+
+/** True if a call moves to the newest commit of a branch, whichever commit another line of the script checks out. */
+export function followsBranch([program, ...operands]: Call): boolean {
+  const [verb] = plain(operands, GIT_VALUE);
+  return program === 'git' && (verb === 'pull' || (verb === 'submodule' && operands.includes('--remote')));
+}
+
+/** These programs write what they read only to their output. */
+const FILTER = anyOf(
+  '[jy]q e?grep sed awk cut head tail tr wc sort uniq cat zcat base64 gunzip gzip xz lz4 zstd read curl logger \\w+sum',
+);
+
+/** True if a call may save its input, and `copiesOf` does not know where. */
+export const maySaveInput = (call: Call): boolean =>
+  !FILTER.test(call[0]) && !INTERPRETER.test(call[0]) && copiesOf(call).length === 0;
 
 /** Gives the files and folders into which a call downloads, or null if it downloads nothing. */
 export function downloadsOf([program, ...operands]: Call): string[] | null {
   if (program === 'git') {
     const [verb, url = '', folder = posix.basename(url, '.git')] = plain(operands, GIT_VALUE);
     if (verb === 'clone') return [folder];
-    return verb === 'pull' || verb === 'fetch' ? [valuesOf(operands, 'C', 'work-tree')[0] ?? '.'] : null;
+    return verb === 'fetch' || followsBranch([program, ...operands])
+      ? [valuesOf(operands, 'C', 'work-tree')[0] ?? '.']
+      : null;
   }
   if (operands.some((text) => NO_DOWNLOAD.test(text))) return null;
   if (!/^(curl|wget)$/.test(program)) return remoteCopiesOf([program, ...operands]);

@@ -75,6 +75,11 @@ it.each([
   'aws s3 sync s3://a/release /app && gunicorn --chdir /app wsgi:app',
   `wget -O /opt/Api.dll ${URL}/a && dotnet /opt/Api.dll`,
   `wget ${URL}/a.zip && unzip a.zip -d /opt/a && some-program`,
+  'aws --profile a --region b s3 cp s3://a/run /tmp/run && sh /tmp/run',
+  `if [ -d /a ]; then git -C /a pull; else git clone ${URL} /a && git -C /a checkout ${'ab'.repeat(20)}; fi`,
+  `git clone ${URL} /a && cd /a && git checkout ${'ab'.repeat(20)} && git submodule update --remote`,
+  `wget -qO- ${URL}/a.zip | bsdtar -xf- -C /app`,
+  `curl -o /app/package.json ${URL} && cd /app && npm start`,
   'docker run --rm -v /a:/a -e A=1 alpine:latest true',
 ])('is certain of %j', (script) => {
   for (const [place, { places }] of everywhere(script)) expect(places).toEqual([place]);
