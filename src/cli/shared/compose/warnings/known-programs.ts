@@ -51,7 +51,7 @@ const FILTER = anyOf(
 
 /** True if a call may save its input, and `copiesOf` does not know where. */
 export const maySaveInput = (call: Call): boolean =>
-  !FILTER.test(call[0]) && !INTERPRETER.test(call[0]) && copiesOf(call).length === 0;
+  call[0] !== '' && !FILTER.test(call[0]) && !INTERPRETER.test(call[0]) && copiesOf(call).length === 0;
 
 /** Gives the files and folders into which a call downloads, or null if it downloads nothing. */
 export function downloadsOf([program, ...operands]: Call): string[] | null {
