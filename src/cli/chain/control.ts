@@ -8,6 +8,7 @@ import type { Timelock, Timelocks } from './timelock.js';
 export const HAS_ROLE = contractFunction<[Hex, Hex], boolean>('hasRole(bytes32,address)', 'bool');
 const OWNER = contractFunction<[], Hex>('owner()', 'address')();
 export const PROPOSER = keccak('PROPOSER_ROLE');
+const [CANCELLER, EXECUTOR] = [keccak('CANCELLER_ROLE'), keccak('EXECUTOR_ROLE')];
 /** OpenZeppelin 5 uses the first, and earlier versions use the second. */
 const ADMINISTRATOR = [ZERO_HASH, keccak('TIMELOCK_ADMIN_ROLE')];
 /** Timelocks in a row whose roles are read. Timelocks may also have roles in each other. */
@@ -29,6 +30,8 @@ interface TimelockOwner {
   readonly proposers: readonly Owner[];
   /** They can give and take every role at once. The timelock itself is left out. */
   readonly administrators: readonly Owner[];
+  /** They are no proposers, but can stop a revocation: cancellers, and executors unless a proposer or anybody may execute. */
+  readonly blockers: readonly Owner[];
   /** False if others may have these roles too. */
   readonly rolesAreComplete: boolean;
 }
@@ -58,11 +61,24 @@ async function ownerAt(head: Block, timelocks: Timelocks, address: Hex, depth = 
     return threshold === null ? { kind: 'contract', address } : { kind: 'safe', address, threshold: Number(threshold) };
   }
   const isRead = depth < MAX_DEPTH;
-  const holdersOf = async (roles: readonly Hex[]): Promise<Owner[]> =>
-    inParallel(isRead ? await presentHolders(head, timelock, roles) : [], (holder) =>
-      ownerAt(head, timelocks, holder, depth + 1),
-    );
-  const [proposers, administrators] = await Promise.all([holdersOf([PROPOSER]), holdersOf(ADMINISTRATOR)]);
+  const holdersOf = async (...roles: readonly Hex[]): Promise<readonly Hex[]> =>
+    isRead ? [...(await presentHolders(head, timelock, roles))] : [];
+  const [proposing, administering, cancelling, executing] = await Promise.all([
+    holdersOf(PROPOSER),
+    holdersOf(...ADMINISTRATOR),
+    holdersOf(CANCELLER),
+    holdersOf(EXECUTOR),
+  ]);
+  // The zero address as an executor stands for anybody.
+  const needsExecutors = !executing.some((holder) => holder === ZERO_ADDRESS || proposing.includes(holder));
+  const blocking = new Set([...cancelling, ...(needsExecutors ? executing : [])]).difference(new Set(proposing));
+  const described = (holders: readonly Hex[]): Promise<Owner[]> =>
+    inParallel(holders, (holder) => ownerAt(head, timelocks, holder, depth + 1));
+  const [proposers, administrators, blockers] = await Promise.all([
+    described(proposing),
+    described(administering),
+    described([...blocking]),
+  ]);
   const rolesAreComplete = isRead && timelock.gap === null;
   return {
     kind: 'timelock',
@@ -70,6 +86,7 @@ async function ownerAt(head: Block, timelocks: Timelocks, address: Hex, depth = 
     delaySeconds: Number(timelock.delay),
     proposers,
     administrators,
+    blockers,
     rolesAreComplete,
   };
 }
@@ -87,7 +104,7 @@ export function isDoubtful(owner: Owner): boolean {
   if (owner.kind !== 'timelock') return owner.kind === 'unknown' || owner.kind === 'contract';
   const isWeak = (holder: Owner): boolean =>
     holder.kind === 'safe' ? holder.threshold < 2 : holder.kind === 'account' || isDoubtful(holder);
-  return !owner.rolesAreComplete || [...owner.proposers, ...owner.administrators].some(isWeak);
+  return !owner.rolesAreComplete || [...owner.proposers, ...owner.administrators, ...owner.blockers].some(isWeak);
 }
 
 export function ownerInWords(owner: Owner): string {
@@ -108,7 +125,8 @@ export function ownerInWords(owner: Owner): string {
         return names.length === 0 ? `no ${role}` : `${role} ${names.join(' and ')}`;
       };
       const roles = `${holders('proposer', owner.proposers)}; ${holders('administrator', owner.administrators)}`;
-      return `${owner.address} (a timelock of ${owner.delaySeconds} s) [${roles}]`;
+      const blockers = owner.blockers.map((one) => `; ${ownerInWords(one)} can block a change`).join('');
+      return `${owner.address} (a timelock of ${owner.delaySeconds} s) [${roles}${blockers}]`;
     }
   }
 }

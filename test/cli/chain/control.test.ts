@@ -22,6 +22,10 @@ it('`check` names those who control the timelock now', { timeout: 60_000 }, asyn
   expect(await row()).toEqual(['warning', `[${bySafe}; administrator ${key} (a single key)]`]);
 
   await change('revoke', ZERO_HASH, key);
+  await change('grant', keccak('CANCELLER_ROLE'), key);
+  expect(await row()).toEqual(['warning', `[${bySafe}; no administrator; ${key} (a single key) can block a change]`]);
+
+  await change('revoke', keccak('CANCELLER_ROLE'), key);
   const other = await Governance.deploy(chain.url, 60);
   await change('grant', keccak('PROPOSER_ROLE'), other.timelock);
   const inner = `(a timelock of 60 s) [proposer ${other.safe} (a Safe with threshold 2); no administrator]`;
