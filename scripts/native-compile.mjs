@@ -111,10 +111,11 @@ async function produce(compiler, args, target) {
 export const SMALL_MEMORY_OPTIONS = [
   '--max-semi-space-size=1',
   // Those of src/daemon/heap-limits.ts: setting them in the running process would make V8 refuse its precompiled code.
-  '--heap-growing-percent=35',
+  '--heap-growing-percent=20',
   '--no-allocation-site-pretenuring',
   '--no-parallel-scavenge',
   '--no-maglev-destroy-on-background',
+  '--retain-maps-for-n-gc=1000',
 ];
 
 /**

@@ -2,21 +2,23 @@ const OPTION = '--max-semi-space-size';
 /** A small young generation is collected so often that waking other threads costs more than their help saves. */
 const SMALL_COLLECTIONS = ['--no-parallel-scavenge'] as const;
 const SMALL_FOOTPRINT = [
-  // By default the old generation grows to four times what is in use, and every HTTP/2 request leaves garbage there.
-  '--heap-growing-percent=35',
   // After a burst of queued calls, V8 would create their kinds of objects in the old generation from then on. There
   // they keep whole requests alive, which makes every later call dearer.
   '--no-allocation-site-pretenuring',
   // Under a sudden load, finished jobs of that compiler pile up before they are freed, and malloc keeps their 10 MiB.
   '--no-maglev-destroy-on-background',
+  // gRPC causes frequent full collections. After two, V8 would drop the optimized code of every protocol that has paused.
+  '--retain-maps-for-n-gc=1000',
 ] as const;
+/** By default the old generation grows to four times what is in use, and every HTTP/2 request leaves garbage there. */
+const GROWTH = '--heap-growing-percent';
 /** V8's flags for an agent. The launcher of OS images passes them itself (scripts/native-compile.mjs). */
-export const AGENT_V8_FLAGS = [...SMALL_FOOTPRINT, ...SMALL_COLLECTIONS] as const;
+export const AGENT_V8_FLAGS = [`${GROWTH}=20`, ...SMALL_FOOTPRINT, ...SMALL_COLLECTIONS] as const;
 
 export function limitKmsHeap(): Promise<void> {
   // Without the threshold, malloc keeps the room of each audit file that was read, as in a rotation.
   const malloc = { MALLOC_ARENA_MAX: '1', MALLOC_MMAP_THRESHOLD_: String(2 ** 20) };
-  return limitHeap([`${OPTION}=2`], [...SMALL_FOOTPRINT, ...SMALL_COLLECTIONS], malloc);
+  return limitHeap([`${OPTION}=2`], [`${GROWTH}=35`, ...SMALL_FOOTPRINT, ...SMALL_COLLECTIONS], malloc);
 }
 
 /** The small collections of the Verifier service cost less on one thread than on several. */
