@@ -25,6 +25,8 @@ const without = (...modules) => Object.fromEntries(modules.map((module) => [modu
 /** Every build has the binding of secp256k1 with its loader, and node-addon-api is compiled into our addon. */
 const NATIVE_PACKAGES = ['node-addon-api', 'node-gyp-build', 'secp256k1'];
 
+const AGENT_FILES = ['openapi', 'web/agent', 'web/icon.svg', 'web/parts.js', 'web/style.css'];
+
 /** @type {Build} */
 const agent = {
   command: 'npm run image',
@@ -32,14 +34,7 @@ const agent = {
   entry: 'src/bin/dstack-guest-agent.ts',
   threads: [],
   packages: [],
-  files: [
-    ['deploy/image/dstack-guest-agent.toml', 'dstack-guest-agent.toml'],
-    'openapi',
-    'web/agent',
-    'web/icon.svg',
-    'web/parts.js',
-    'web/style.css',
-  ],
+  files: [['deploy/image/dstack-guest-agent.toml', 'dstack-guest-agent.toml'], ...AGENT_FILES],
   smallMemory: true,
   precompiled: true,
 };
@@ -56,6 +51,12 @@ const kms = {
 
 /** @satisfies {Record<string, Build>} */
 export const BUILDS = {
+  'agent-container': {
+    ...agent,
+    command: 'npm run container -- --agent',
+    files: [['deploy/agent/dstack-guest-agent.toml', 'dstack-guest-agent.toml'], ...AGENT_FILES],
+    replaced: without('src/app/agent/simulated-platform.ts'),
+  },
   'agent-lean': {
     ...agent,
     command: 'npm run image -- --lean',

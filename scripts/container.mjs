@@ -1,7 +1,8 @@
 // `npm run container`: writes build/kms and builds deploy/kms/Containerfile with it, without a container engine. Needs
 // Debian, root or a user namespace, and the package buildah. With --verifier, read `verifier` for each `kms`. With --lean,
-// the KMS has only its server and administration, and its names in build/ have `kms-lean` for `kms`.
-//   node scripts/container.mjs [--lean | --verifier] [--base <image>] [<archive instead of build/dstack-kms.tar>]
+// the KMS has only its server and administration, and its names in build/ have `kms-lean` for `kms`. With --agent, it
+// writes build/agent-container, and builds deploy/agent/Containerfile into build/dstack-agent.tar.
+//   node scripts/container.mjs [--lean | --verifier | --agent] [--base <image>] [<archive instead of build/dstack-kms.tar>]
 import { spawnSync } from 'node:child_process';
 import { createHash } from 'node:crypto';
 import { chmodSync, mkdirSync, mkdtempSync, readdirSync, readFileSync, rmSync, writeFileSync } from 'node:fs';
@@ -17,16 +18,16 @@ const GCC_RUNTIME = 'GPL-3.0-or-later WITH GCC-exception-3.1';
 const LIBRARIES = { libc6: 'LGPL-2.1-or-later', 'libgcc-s1': GCC_RUNTIME, 'libstdc++6': GCC_RUNTIME };
 
 const { values, positionals } = parseArgs({
-  options: { base: { type: 'string' }, lean: { type: 'boolean' }, verifier: { type: 'boolean' } },
+  options: { base: { type: 'string' }, lean: { type: 'boolean' }, verifier: { type: 'boolean' }, agent: { type: 'boolean' } },
   allowPositionals: true,
 });
-if (values.lean && values.verifier) {
-  console.error('--lean is for the KMS: the verifier has one build, without simulator or other commands');
+if ([values.lean, values.verifier, values.agent].filter(Boolean).length > 1) {
+  console.error('Give one of --lean, --verifier and --agent: the verifier and the agent have one build each, which is lean');
   process.exit(2);
 }
-const service = values.verifier ? 'verifier' : 'kms';
-const build = values.lean ? 'kms-lean' : service;
-const tag = `dstack-${build}`;
+const service = ['verifier', 'agent'].find((name) => values[name]) ?? 'kms';
+const build = values.agent ? 'agent-container' : values.lean ? 'kms-lean' : service;
+const tag = `dstack-${values.agent ? service : build}`;
 const archive = resolve(positionals[0] ?? join(root, `build/${tag}.tar`));
 const context = join(root, 'build', build);
 const scratch = mkdtempSync(join(tmpdir(), 'container-'));

@@ -48,7 +48,7 @@ describe.each(BUILDS)('the build %s', (build) => {
   });
 });
 
-it.each(['agent-lean', 'kms-lean', 'verifier'])('the build %s has no file of the simulator', (build) => {
+it.each(['agent-container', 'agent-lean', 'kms-lean', 'verifier'])('the build %s has no file of the simulator', (build) => {
   const simulated = (name: string): readonly string[] =>
     countOf(name).files.filter((file) => /\/simulator\/|\/simulated-/.test(file));
   expect(simulated(build)).toEqual([]);

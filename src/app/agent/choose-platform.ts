@@ -1,5 +1,6 @@
 import { PLATFORM_NAMES } from '../../attestation/tee-variant.js';
 import { EvidenceSourceError } from '../../lib/errors/evidence-source-error.js';
+import { platformBesideAgent } from './beside-agent.js';
 import { type AgentPlatform, appIdOf, type PlatformInputs } from './platform.js';
 import { deviceEvidence } from '../../attester/device-evidence.js';
 import { deviceGpus } from '../../attester/gpu/device-gpus.js';
@@ -23,6 +24,7 @@ export async function choosePlatform(inputs: PlatformInputs): Promise<AgentPlatf
   // Loaded only here, so that production never has the simulator in memory.
   if (core.platform === 'fixture') return (await import('./simulated-platform.js')).fixturePlatform(inputs);
   if (core.platform === 'development') return (await import('./simulated-platform.js')).developmentPlatform(inputs);
+  if (core.platform === 'agent') return platformBesideAgent(inputs);
   const wanted = VARIANTS[core.platform];
   const appId = appIdOf(core, compose);
   const evidence = await deviceEvidence({ vmConfig, mrConfig, appId, environment, hostDeadlineMs });

@@ -2,6 +2,7 @@ import type { CollateralGetter } from '../../attestation/collateral.js';
 import type { EvidenceSource } from '../../attestation/evidence/evidence-source.js';
 import type { GpuSource } from '../../attestation/evidence/gpu-source.js';
 import type { DeviceEvidenceOptions } from '../../attester/device-evidence.js';
+import type { AppKeys } from '../../client/app-keys.js';
 import type { AgentCore } from '../../guest-agent/config/agent-config.js';
 import type { AppCompose } from '../../guest-agent/app-compose.js';
 
@@ -17,6 +18,8 @@ export interface AgentPlatform {
   readonly banner: readonly string[];
   /** Collateral of development machines, or null. */
   readonly collateral: CollateralGetter | null;
+  /** Where another agent serves this machine's keys too. @throws ConfigError for other keys than those; EvidenceSourceError */
+  readonly checkKeys?: (keys: AppKeys) => Promise<void>;
 }
 
 export interface PlatformInputs extends Pick<

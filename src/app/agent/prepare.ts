@@ -23,7 +23,7 @@ import { type Metric, metricsText } from '../../lib/metrics/metric.js';
 import { ContainerEngine } from '../../guest-agent/machine/container-engine.js';
 import { linuxMachine } from '../../guest-agent/machine/linux-machine.js';
 import { logEnvironmentProxy, proxyRoute } from '../../http/client/route.js';
-import { watchApplicationHealth } from '../../guest-agent/machine/application-health.js';
+import { healthLeftToImage, watchApplicationHealth } from '../../guest-agent/machine/application-health.js';
 import {
   certSignerFor,
   ifDeclaredFor,
@@ -32,6 +32,7 @@ import {
 } from '../../guest-agent/provisioning/agent-keys.js';
 import { withEpochSearch } from '../../guest-agent/provisioning/boot-epochs.js';
 import type { AgentPlatform } from './platform.js';
+import { untilAgentAnswers } from './beside-agent.js';
 import { choosePlatform } from './choose-platform.js';
 import { type AgentServices, createAgentServices, readMachineName } from './services.js';
 import { buildVersion, type BuildVersion } from '../../lib/files/build-version.js';
@@ -106,16 +107,11 @@ export async function prepare(
   if (unpinned !== null) log.warn({}, unpinned);
   const now = overrides.now ?? ((): number => performance.now());
   const metrics = new QuoteMetrics();
+  const isInContainer = core.platform === 'agent';
+  const { vmConfig, mrConfig } = sys;
+  const wanted = { core, compose, vmConfig, mrConfig, clock, environment: overrides.environment ?? {} };
   const chosen =
-    overrides.platform ??
-    (await choosePlatform({
-      core,
-      compose,
-      vmConfig: sys.vmConfig,
-      mrConfig: sys.mrConfig,
-      clock,
-      environment: overrides.environment ?? {},
-    }));
+    overrides.platform ?? (await (isInContainer ? untilAgentAnswers(wanted, attempts) : choosePlatform(wanted)));
   const warnUnexplained = unexplainedWarning(log);
   // Recorded evidence is used as it is, without the check for unexplained registers.
   const made = chosen.simulatorForm
@@ -170,13 +166,14 @@ export async function prepare(
   // Only the call for the keys gets evidence that is not marked as ordered.
   const booting = { ...keyInputs, evidence: queuedEvidence(made, queue) };
   const provisioned = await untilKeysCome(overrides.provision ?? (() => obtainKeys(booting)), attempts);
+  await untilKeysCome(async () => platform.checkKeys?.(provisioned.keys), attempts);
   const measured = createMeasuredLog(evidence);
   await endBoot(provisioned, measured, { ...keyInputs, measuresProvisioning: platform.measuresProvisioning });
   const keys = withEpochSearch(provisioned.keys, keyInputs, attempts.signal);
   const engine = new ContainerEngine(overrides.engineSocket ?? core.dockerSocket, core.simulator.composeProject);
   closing.push(() => engine.close());
   attempts.signal.addEventListener('abort', () => engine.endLogs());
-  const health = watchApplicationHealth(compose, { engine, clock, log });
+  const health = isInContainer ? healthLeftToImage(compose) : watchApplicationHealth(compose, { engine, clock, log });
   closing.push(health.close);
   const machine = linuxMachine(core.dataDisks, overrides.environment?.['PATH']);
   const identity = identityFor(keys, keyInputs, shown);
@@ -190,8 +187,9 @@ export async function prepare(
     keys,
     keysOfEpochs: keysOfEpochsFor(keys, keyInputs),
     giveKey: loggingEmptyNames(ifDeclaredFor(keys, keyInputs), log),
-    compose,
-    vmConfig: sys.vmConfig,
+    // A container sees neither the other containers nor the machine's disks.
+    compose: isInContainer ? { ...compose, publicLogs: false, publicSysinfo: false } : compose,
+    vmConfig,
     log: measured,
     signer: certSignerFor(keys, keyInputs),
     machine,

@@ -117,13 +117,13 @@ function isOfDevice(error: unknown): boolean {
   return (error instanceof EvidenceSourceError || 'errno' in error) && isOfDevice(error.cause);
 }
 
-function isSimulated({ config }: Settings): boolean {
-  return ['development', 'fixture'].includes(config.core.platform);
+function usesNoDevice({ config }: Settings): boolean {
+  return ['agent', 'development', 'fixture'].includes(config.core.platform);
 }
 
 /** True where the agent's files say that there must be a device. */
 function isGuest(settings: Settings): boolean {
-  return !isSimulated(settings) && (settings.config.core.platform !== 'auto' || settings.sys !== NO_SYS_CONFIG);
+  return !usesNoDevice(settings) && (settings.config.core.platform !== 'auto' || settings.sys !== NO_SYS_CONFIG);
 }
 
 async function openDevice(
@@ -132,7 +132,7 @@ async function openDevice(
   hostDeadlineMs: number,
 ): Promise<EvidenceSource> {
   const { config, compose, sys } = settings;
-  const core = isSimulated(settings) ? { ...config.core, platform: 'auto' as const } : config.core;
+  const core = usesNoDevice(settings) ? { ...config.core, platform: 'auto' as const } : config.core;
   const { vmConfig, mrConfig } = sys;
   const clock = (): number => Date.now() / 1000;
   return (await choosePlatform({ core, compose, vmConfig, mrConfig, environment, hostDeadlineMs, clock })).evidence;

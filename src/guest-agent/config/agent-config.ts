@@ -1,4 +1,4 @@
-import { join } from 'node:path';
+import { join, resolve } from 'node:path';
 import { z } from 'zod';
 import { packageFolder } from '../../lib/files/build-version.js';
 import { certificateHosts } from '../../verifier/config/certificate-hosts.js';
@@ -32,6 +32,8 @@ import { checkPccsPins } from '../../verifier/config/pccs-url.js';
 export type AgentConfig = ReturnType<typeof parseAgentConfig>;
 export type AgentCore = ReturnType<typeof coreOf>;
 export type ExternalListener = NonNullable<ReturnType<typeof externalOf>>;
+
+const GUEST_SOCKET = 'unix:/var/run/dstack.sock';
 
 const pccs = z.url({ protocol: /^https?$/ });
 
@@ -97,11 +99,14 @@ const coreSchema = z.strictObject({
   docker_socket: pathValue.default('/var/run/docker.sock'),
   /**
    * The source of evidence: `tdx`, `gcp-tdx`, `sev-snp`, `nitro` or `nitro-tpm`, or the simulated `development` or
-   * `fixture`. `auto` detects the hardware, and never simulates.
+   * `fixture`. `auto` detects the hardware, and never simulates. With `agent`, this agent runs [in a
+   * container](docs/guides/agent-container.md), and asks the agent of the OS image.
    */
   platform: z
-    .enum(['auto', 'tdx', 'gcp-tdx', 'sev-snp', 'nitro', 'nitro-tpm', 'development', 'fixture'])
+    .enum(['auto', 'tdx', 'gcp-tdx', 'sev-snp', 'nitro', 'nitro-tpm', 'agent', 'development', 'fixture'])
     .default('auto'),
+  /** The socket of the OS image's agent, for `platform = "agent"`. */
+  agent_socket: pathValue.default('/var/run/dstack.sock'),
   simulator: simulatorTable.prefault({}),
   provisioning: provisioningTable.prefault({}),
   /**
@@ -220,12 +225,22 @@ function problemOf(core: z.infer<typeof coreSchema>): string | null {
     return 'default.core.simulator.attestation_file: needed by platform = "fixture"';
   if (core.platform === 'development' && (core.simulator.mock_attestation_seed ?? '') === '')
     return 'default.core.simulator.mock_attestation_seed: needed by platform = "development"';
+  if (core.platform === 'agent' && (core.provisioning.source === 'kms' || core.provisioning.write_keys_file))
+    return 'default.core.provisioning: with platform = "agent" the keys are those of the boot flow, so remove source and write_keys_file';
   return null;
+}
+
+/** The agent would take the other agent's place, and then ask itself. */
+function listensOnAgentSocket({ default: { core }, internal }: z.infer<typeof schema>): boolean {
+  const address = listenerOf(internal, GUEST_SOCKET)?.address;
+  return core.platform === 'agent' && address?.kind === 'unix' && resolve(address.path) === resolve(core.agent_socket);
 }
 
 const checkedSchema = schema.superRefine((value, context) => {
   const problem = problemOf(value.default.core);
   if (problem !== null) context.addIssue({ code: 'custom', message: problem });
+  if (listensOnAgentSocket(value))
+    context.addIssue({ code: 'custom', message: 'internal.address: must differ from default.core.agent_socket' });
 });
 
 /**
@@ -233,7 +248,7 @@ const checkedSchema = schema.superRefine((value, context) => {
  * place of those in the working directory.
  */
 export const DEFAULT_CONFIG_FILES = [
-  // Settings that a folder for OS images comes with; elsewhere there is no such file.
+  // Settings that a folder for OS images or the container comes with; elsewhere there is no such file.
   join(packageFolder(), 'dstack-guest-agent.toml'),
   '/etc/dstack/dstack.toml',
   '/etc/dstack/dstack.json',
@@ -252,7 +267,7 @@ export function parseAgentConfig(value: unknown, source: string) {
   return camelCased({
     ...settings,
     core: coreOf(settings.core),
-    internal: listenerOf(parsed.internal, 'unix:/var/run/dstack.sock'),
+    internal: listenerOf(parsed.internal, GUEST_SOCKET),
     getQuoteEncoding: parsed.internal.get_quote_encoding,
     internalV0: listenerOf(parsed['internal-v0'], 'unix:/var/run/tappd.sock'),
     external: externalOf(parsed.external),

@@ -6,13 +6,21 @@ import type { TrustBundle } from './trusted-authorities.js';
 import { certificatePem } from '../../lib/x509/pem.js';
 import { DurableFiles } from '../../lib/files/durable-files.js';
 
+/**
+ * Who may read a key or a token: the owner of its directory, or every user who reaches it. In a volume, the mounts say
+ * who that is, and each container has users of its own.
+ */
+export type Readers = 'owner' | 'everybody';
+
 /** The identity as files in one directory, for programs that do not speak the Workload API. */
 export class IdentityFiles {
   readonly #directory: string;
+  readonly #isShared: boolean;
   readonly #written = new Map<string, string>();
 
-  constructor(directory: string) {
+  constructor(directory: string, readers: Readers) {
     this.#directory = directory;
+    this.#isShared = readers === 'everybody';
   }
 
   /** Replaces the files that are outdated or missing, `svid.pem` last. */
@@ -28,12 +36,12 @@ export class IdentityFiles {
   /** Replaces one file, if it is outdated or missing. */
   async write(name: string, content: string, mode: number): Promise<void> {
     const path = join(this.#directory, name);
-    await mkdir(this.#directory, { recursive: true, mode: 0o700 });
+    await mkdir(this.#directory, { recursive: true, mode: this.#isShared ? 0o755 : 0o700 });
     // The owner of the directory is the user of the program that reads the key.
-    const owner = process.geteuid?.() === 0 ? await stat(this.#directory) : undefined;
+    const owner = process.geteuid?.() === 0 && !this.#isShared ? await stat(this.#directory) : undefined;
     const found = await stat(path).catch(() => null);
     if (this.#written.get(name) === content && found !== null && found.uid === (owner ?? found).uid) return;
-    await new DurableFiles().replace(path, content, mode, owner);
+    await new DurableFiles().replace(path, content, this.#isShared ? 0o644 : mode, owner);
     this.#written.set(name, content);
   }
 }

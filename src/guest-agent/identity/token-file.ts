@@ -2,7 +2,7 @@ import { basename, dirname } from 'node:path';
 import type { Timing } from '../../lib/async/timing.js';
 import { messageChain } from '../../lib/errors/base.js';
 import type { Log } from '../../lib/log/log.js';
-import { IdentityFiles } from './identity-files.js';
+import { IdentityFiles, type Readers } from './identity-files.js';
 import type { GetToken } from './token-cache.js';
 
 /** Milliseconds between two looks at the token and its file. The machine may have been paused, or the file removed. */
@@ -13,6 +13,7 @@ export interface TokenFileOptions {
   readonly getToken: GetToken;
   readonly timing: Pick<Timing, 'sleep'>;
   readonly log: Log;
+  readonly readers: Readers;
 }
 
 /** Keeps a valid token in a file, from which the SDKs of clouds read it before each login. */
@@ -26,7 +27,7 @@ export class TokenFile {
   constructor({ audience, file }: { readonly audience: string; readonly file: string }, options: TokenFileOptions) {
     this.#audience = audience;
     this.#file = file;
-    this.#folder = new IdentityFiles(dirname(file));
+    this.#folder = new IdentityFiles(dirname(file), options.readers);
     this.#options = options;
   }
 

@@ -61,6 +61,13 @@ export function watchApplicationHealth(
     close: async () => clearInterval(timer),
   };
 }
+
+/** For an agent in a container, which sees no other container. */
+export function healthLeftToImage({ healthCheck }: Pick<AppCompose, 'healthCheck'>): ApplicationHealth {
+  const unknown = { healthy: false, unhealthy: [], error: 'only the agent of the OS image watches the application' };
+  return { current: () => (healthCheck === null ? NOT_WATCHED : unknown), close: async () => undefined };
+}
+
 type ComposeRuntime = z.infer<typeof runtimeSchema>;
 
 /**

@@ -38,7 +38,8 @@ export function identityFor(keys: AppKeys & EpochKeys, inputs: KeyInputs, shown:
     const none = noIdentity(() => new ServiceError('UNSUPPORTED_PLATFORM', IDENTITY_NEEDS_KMS));
     return { ...none, tried: Promise.resolve(), svidEnding: () => null, close: async () => {} };
   }
-  const files = directory === null ? null : new IdentityFiles(directory);
+  const readers = config.core.platform === 'agent' ? 'everybody' : 'owner';
+  const files = directory === null ? null : new IdentityFiles(directory, readers);
   const kms = {
     replicas: replicasOf(keys, inputs, 'a KMS gave no identity'),
     evidence,
@@ -64,7 +65,7 @@ export function identityFor(keys: AppKeys & EpochKeys, inputs: KeyInputs, shown:
   const issuer = createKmsTokenIssuer({ ...kms, clock, signal: closing.signal });
   // A cache of their own, so that callers cannot push the files' tokens out.
   const getToken = new TokenCache({ ...common, issuer, longestPauseMs: PAUSE_MS.files }).get;
-  const tokenFiles = tokens.map((wanted) => new TokenFile(wanted, { ...common, getToken }));
+  const tokenFiles = tokens.map((wanted) => new TokenFile(wanted, { ...common, getToken, readers }));
   const tried = Promise.all(tokenFiles.map((file) => file.update()));
   const kept = tried.then(() => Promise.all(tokenFiles.map((file) => file.keep(closing.signal))));
   return {

@@ -27,7 +27,7 @@ import { readKeysFile, writeKeysFile } from './keys-file.js';
 import { checkLaunchBinding } from './launch-binding.js';
 import { type ProofKeyInputs, proofKeyOfThisBoot } from './proof-key-file.js';
 import { checkRequirements } from './requirements.js';
-import type { Log } from '../../lib/log/log.js';
+import { type Log, SILENT } from '../../lib/log/log.js';
 
 const MAX_FIXTURE_BYTES = 1024 * 1024;
 
@@ -63,7 +63,11 @@ export function localKeys(
   checkMeasured(inputs);
   const pin = pinOf(inputs);
   if (keySource(inputs) === 'file') {
-    const keys = readKeysFile(keysFile, log, inputs.isReadOnly ?? false);
+    // The file's mode is the matter of the OS image then, and a read-only mount cannot mend it.
+    const keys =
+      platform === 'agent'
+        ? readKeysFile(keysFile, SILENT, true)
+        : readKeysFile(keysFile, log, inputs.isReadOnly ?? false);
     checkProvider(keys, inputs);
     log.info({ keysFile, keyProvider: keys.keyProvider.kind }, 'application keys read');
     return keys;

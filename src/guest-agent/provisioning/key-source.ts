@@ -34,6 +34,8 @@ export function keySource(inputs: KeySourceInputs): 'file' | 'kms' {
       );
     return 'file';
   }
+  // A KMS gives the keys of its current epochs, which need not be those that the other agent has from the boot.
+  if (config.core.platform === 'agent') return 'file';
   if (provisioning.source !== 'auto') return provisioning.source;
   if (bootFlowWroteKeys(runtimeEventLog)) return 'file';
   // A keys file is used if this agent wrote it, or if no KMS is pinned: machines always served from such a file must

@@ -11,7 +11,7 @@ it('gives the key to the owner of the directory alone, and rewrites only what ch
   onTestFinished(() => rmSync(directory, { recursive: true }));
   if (process.geteuid?.() === 0) chownSync(directory, 999, 999);
   const at = (name: string): string => join(directory, name);
-  const files = new IdentityFiles(directory);
+  const files = new IdentityFiles(directory, 'owner');
   const update = (leaf: number) =>
     files.update({ tokenKeys: [], trustDomain: 'td', certificates: [Uint8Array.of(0)] }, {
       key: keys.rpcKey,

@@ -1,0 +1,82 @@
+// The platform `agent`: this agent runs in a container, and the agent of the OS image has the devices.
+import { teeVariantOf } from '../../attestation/evidence/attestation.js';
+import { noGpus } from '../../attester/gpu/no-gpus.js';
+import { createKeyDeriver } from '../../guest-agent/derive-key.js';
+import { ownAppInfo } from '../../guest-agent/own-app-info.js';
+import { type KeyAttempts, untilKeysCome } from '../../guest-agent/provisioning/until-keys-come.js';
+import { createAgentEvidence } from '../../kms/self/agent-evidence.js';
+import { createAgentCall } from '../../kms/self/agent-http.js';
+import { REPORT_DATA_LENGTH } from '../../lib/crypto/report-data.js';
+import { equalBytes } from '../../lib/encoding/bytes.js';
+import { hex } from '../../lib/encoding/hex.js';
+import { ConfigError } from '../../lib/errors/config-error.js';
+import { EvidenceSourceError } from '../../lib/errors/evidence-source-error.js';
+import { ServiceError } from '../../lib/errors/service-error.js';
+import type { AgentPlatform, PlatformInputs } from './platform.js';
+
+/**
+ * Attempts that may find nobody on the socket. A container keeps the file that was mounted at its start, so only the next
+ * start sees a socket that was made later.
+ */
+const ATTEMPTS_WITHOUT_SOCKET = 5;
+
+const COMPARED_NAME = 'dstack/agent-container';
+
+const NO_EVENTS = "EmitEvent is not available in the agent's container; use the report data of Attest";
+
+/**
+ * The mounted files must agree with the other agent. Apart from that check, only `Attest` is passed on to it.
+ * @throws EvidenceSourceError; ConfigError CONFIG_INVALID for a compose file that is not the measured one
+ */
+export async function platformBesideAgent({ core, compose }: PlatformInputs): Promise<AgentPlatform> {
+  const call = createAgentCall(`unix:${core.agentSocket}`);
+  const { attest } = createAgentEvidence(call);
+  const attestation = await attest(new Uint8Array(REPORT_DATA_LENGTH));
+  const measured = ownAppInfo(attestation).composeHash;
+  if (!equalBytes(measured, compose.hash))
+    throw new ConfigError(
+      'CONFIG_INVALID',
+      `${core.composeFile} is not the compose file this machine was measured with: its SHA-256 is ${hex(compose.hash)}, not ${hex(measured)}`,
+    );
+  return {
+    evidence: {
+      variant: teeVariantOf(attestation.platform),
+      development: false,
+      attest,
+      nsmDocument: null,
+      emitEvent: () => Promise.reject(new ServiceError('UNSUPPORTED_PLATFORM', NO_EVENTS)),
+    },
+    gpus: noGpus("the agent's container sees no GPUs"),
+    simulatorForm: false,
+    measuresProvisioning: false,
+    banner: [],
+    collateral: null,
+    async checkKeys(keys) {
+      // An agent that knows the declared names gives no other key.
+      const path = keys.declaredKeys?.[0] ?? COMPARED_NAME;
+      const { key } = await call('GetKey', { path });
+      if (key === hex(createKeyDeriver(keys).getKey({ path, purpose: '', algorithm: '' }).key)) return;
+      throw new ConfigError(
+        'CONFIG_INVALID',
+        `${core.keysFile} has other keys than the agent at ${core.agentSocket}: mount the folder in which the boot flow of this machine wrote them`,
+      );
+    },
+  };
+}
+
+/**
+ * Waits for the other agent, as for a KMS that is away.
+ * @throws as `untilKeysCome`; ConfigError CONFIG_UNREADABLE if nobody listens on the socket for some seconds
+ */
+export function untilAgentAnswers(inputs: PlatformInputs, attempts: KeyAttempts): Promise<AgentPlatform> {
+  let left = ATTEMPTS_WITHOUT_SOCKET;
+  const giveUp = (cause: unknown): never => {
+    if (!(cause instanceof EvidenceSourceError && cause.code === 'DEVICE_ABSENT') || --left > 0) throw cause;
+    throw new ConfigError(
+      'CONFIG_UNREADABLE',
+      `no agent listens on ${inputs.core.agentSocket}: mount the socket of the OS image's agent there, and start this container again`,
+      { cause },
+    );
+  };
+  return untilKeysCome(() => platformBesideAgent(inputs).catch(giveUp), attempts);
+}
