@@ -2,6 +2,7 @@ import type { WatchShares } from '../../http/caller/shares.js';
 import type { AgentConfig, ExternalListener } from '../../guest-agent/config/agent-config.js';
 import { ConfigError } from '../../lib/errors/config-error.js';
 import { together, urls } from '../../http/rpcs.js';
+import { asUpstream } from '../../guest-agent/handlers/upstream-api.js';
 import { workerService } from '../../guest-agent/handlers/worker.js';
 import { scopesNeeded } from '../../guest-agent/handlers/worker-scopes.js';
 import { workerV1Service } from '../../guest-agent/handlers/worker-v1.js';
@@ -54,9 +55,11 @@ export async function openExternalListener(inputs: ListenerInputs): Promise<List
   if (external === null) return null;
   const { address, port, peerShare, trustedProxies } = external;
   const limits = { peerShare, keepAliveTimeout: Math.round(config.keepAlive * 1000) };
-  const handler = createRequestHandler({ ...workerHandler(inputs), limits, watchShares });
+  const { upstreamRelease } = config.core.simulator;
+  const handler = createRequestHandler(asUpstream(upstreamRelease, { ...workerHandler(inputs), limits, watchShares }));
   const options = { handler, limits, watchShares, trustedProxies, log: renewal.log };
-  if (external.tls === 'off') return listenCleartext(external, options, inputs);
+  // Upstream's agent speaks no TLS.
+  if (external.tls === 'off' || upstreamRelease !== null) return listenCleartext(external, options, inputs);
   if (address.kind !== 'tcp')
     throw new ConfigError('CONFIG_INVALID', `a ${address.kind} address cannot be served with tls = "ra-tls"`);
   const makeIdentity = (): Promise<TlsIdentity> => freshIdentity(external, inputs);

@@ -13,6 +13,7 @@ import { guestV1Service } from '../../guest-agent/handlers/guest-v1.js';
 import type { BuildVersion } from '../../lib/files/build-version.js';
 import { only, type Served, together, urls } from '../../http/rpcs.js';
 import { tappdService } from '../../guest-agent/handlers/tappd.js';
+import { asUpstream } from '../../guest-agent/handlers/upstream-api.js';
 import { withoutKeys } from '../../guest-agent/handlers/without-keys.js';
 import type { Audit } from '../../http/audit-record.js';
 import type { RequestHandler } from '../../http/connection.js';
@@ -129,15 +130,17 @@ export class GuestSockets {
   ): void {
     const { config, audit, tappdBesideGuest } = this.#inputs;
     const answer = (listener: ListenerName, served: Served, prpc: readonly PrpcMount[]): RequestHandler =>
-      createRequestHandler({
-        ...served,
-        listener,
-        prpc,
-        audit,
-        limits: { body: APPLICATION_BODY, concurrentCalls: APPLICATION_CALLS },
-        headers: { Server: config.ident },
-        showCauses: true,
-      });
+      createRequestHandler(
+        asUpstream(listener === 'limited' ? null : config.core.simulator.upstreamRelease, {
+          ...served,
+          listener,
+          prpc,
+          audit,
+          limits: { body: APPLICATION_BODY, concurrentCalls: APPLICATION_CALLS },
+          headers: { Server: config.ident },
+          showCauses: true,
+        }),
+      );
     const first = together(guest, urls(openapiUrl('guest-agent')));
     this.#internal.become(
       tappdBesideGuest

@@ -12,6 +12,10 @@ const REPLACED = [
   ['sys_config_file', 'replaced by default.core.sys_config_file'],
 ] as const;
 
+const UPSTREAM_RELEASES = ['0.5', '0.6', '0.6.4'] as const;
+/** Upstream dstack 0.5, 0.6.0 to 0.6.3, or 0.6.4 and later. */
+export type UpstreamRelease = (typeof UPSTREAM_RELEASES)[number];
+
 /** `default.core.simulator` of the agent: evidence that is recorded or made without a device. */
 export const simulatorTable = z
   .strictObject({
@@ -43,6 +47,11 @@ export const simulatorTable = z
      * Show only the containers of this Compose project, on an engine that runs others too. `dstack dev` and `dstack simulator` set it.
      */
     compose_project: z.string().min(1).nullable().default(null),
+    /**
+     * Serve only the calls of this release of upstream's agent: `0.5`, `0.6` or `0.6.4`. `[[sockets]]` keep their
+     * methods. `dstack dev --up` sets it.
+     */
+    upstream_release: z.enum(UPSTREAM_RELEASES).nullable().default(null),
   })
   .superRefine((raw, context) => {
     // Files for real machines have these keys too, switched off.
