@@ -17,6 +17,7 @@ export const EXAMPLES = {
   'dstack.guestagent.v1.GuestAgent/EmitEvent': { event: 'migrated', payload: '01' },
   'dstack.guestagent.v1.GuestAgent/OpenSealedEnv': { sealed_env: '' },
   'dstack.guestagent.v1.GuestAgent/GetToken': { audience: 'vault' },
+  'dstack.guestagent.v1.GuestAgent/GetSvid': { without_key: false },
   'dstack.guestagent.v1.GuestAgent/Sign': { algorithm: 'ed25519', data: '68656c6c6f' },
   'dstack.guestagent.v1.GuestAgent/Verify': {
     algorithm: 'secp256k1',

@@ -21,7 +21,7 @@ function placeOf(name: string, listener: ListenerConfig | null): Record<string, 
 const REMARKS: Readonly<Record<string, string>> = {
   challenge: " with the field `challenge` only, as the SDKs' `answerChallenge` calls it. It refuses `gpu_challenge`.",
   certificates: ': new keys, certified as this application',
-  identity: ' of the [SPIFFE Workload API](docs/guides/mutual-tls.md)',
+  identity: ': the certificate for [mutual TLS](docs/guides/mutual-tls.md)',
   metrics: ": only the agent's own [`/metrics`](docs/guides/monitoring.md), without `Info` and `Version`",
 };
 

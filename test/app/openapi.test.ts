@@ -78,6 +78,7 @@ describe('what the services answer is what openapi/ says', () => {
     const onSocket = (socketPath: string): Send => sender('http://localhost', { connect: { socketPath } });
     await checkAll('guest-agent', onSocket(directory.dstackSock), [
       '/GetAttestation',
+      '/GetSvid',
       '/GetToken',
       '/OpenSealedEnv',
       '/v1/AttestGpu',

@@ -181,7 +181,7 @@ export async function prepare(
   const endings = new AgentEndings({ keys: provisioned.keys, sources, identity, clock, log });
   closing.push(async () => endings.close());
   const services = createAgentServices({
-    getToken: identity.getToken,
+    identity,
     platform,
     attestInTurn: attestingInTurn(ordered, queue),
     keys,

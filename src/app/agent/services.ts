@@ -72,7 +72,7 @@ export interface AgentServices {
 
 export interface AgentServicesInputs extends Pick<
   GuestAgentDependencies,
-  'giveKey' | 'log' | 'build' | 'metrics' | 'getToken'
+  'giveKey' | 'log' | 'build' | 'metrics' | 'identity'
 > {
   readonly platform: AgentPlatform;
   /** Uses the queue of the platform's evidence. */
@@ -172,7 +172,7 @@ export function createAgentServices(inputs: AgentServicesInputs): AgentServices 
       signer,
       getInfo,
       gpus,
-      getToken: inputs.getToken,
+      identity: inputs.identity,
       metrics: inputs.metrics,
       build,
       turns,

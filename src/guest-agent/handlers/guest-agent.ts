@@ -3,7 +3,7 @@ import type { EvidenceSource } from '../../attestation/evidence/evidence-source.
 import type { GpuSource } from '../../attestation/evidence/gpu-source.js';
 import type { GiveKey } from '../empty-name.js';
 import type { EpochPathKeys } from '../epoch-keys.js';
-import type { GetToken } from '../identity/token-cache.js';
+import type { IdentitySource } from '../identity/workload-identity.js';
 import type { InstanceInfo } from '../info.js';
 import type { EvidenceMakers } from '../limited-evidence.js';
 import type { MeasuredLog } from '../measured-log.js';
@@ -22,6 +22,7 @@ import { getQuoteUrl } from './get-quote-url.js';
 import { metricsUrl, type MetricsText } from '../../http/rest/metrics-url.js';
 import { anonymous, type Served } from '../../http/rpcs.js';
 import { type AgentRows, type InGroup, keyResponse, type OnV0, serveRows } from './rows.js';
+import { svidResponse } from './svid-response.js';
 import { wantedCertificate } from './wanted-certificate.js';
 import type { PlainRoute } from '../../http/rest/plain-route.js';
 import { base64Text, jsonResponse } from '../../http/rest/json-response.js';
@@ -36,7 +37,7 @@ export interface GuestAgentDependencies extends EvidenceMakers {
   readonly signer: AppSigner;
   readonly getInfo: () => Promise<InstanceInfo>;
   readonly gpus: GpuSource;
-  readonly getToken: GetToken;
+  readonly identity: IdentitySource;
   readonly metrics: MetricsText;
   readonly build: BuildVersion;
   /** Shared by the process: calls that make keys, sign or issue certificates take turns. */
@@ -171,14 +172,20 @@ export const GUEST_AGENT_ROWS: AgentRows<typeof GuestAgent, GuestAgentDependenci
   getToken: {
     group: 'tokens',
     v0: 'absent',
-    rpc: ({ getToken }) =>
+    rpc: ({ identity }) =>
       anonymous(
         async ({ audience }, call) => {
-          const { token, spiffeId, expiresAt } = await getToken([audience], evidenceOptions(call).requester);
+          const { token, spiffeId, expiresAt } = await identity.getToken([audience], evidenceOptions(call).requester);
           return { token, spiffeId, expiresAt: BigInt(expiresAt) };
         },
         { mainFields: ['audience'] },
       ),
+  },
+
+  getSvid: {
+    group: 'identity',
+    v0: 'absent',
+    rpc: ({ identity }) => anonymous(({ withoutKey }, call) => svidResponse(identity, withoutKey, call.signal)),
   },
 };
 

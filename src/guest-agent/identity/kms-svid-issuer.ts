@@ -5,11 +5,12 @@ import { svidReportData } from '../../lib/crypto/svid-report-data.js';
 import { hex } from '../../lib/encoding/hex.js';
 import type { Fields, IdentityBundle, RequestOf, ResponseOf, TokenIssuer } from '../../client/messages.js';
 import { ServiceError } from '../../lib/errors/service-error.js';
-import { KmsClientError } from '../../lib/errors/kms-client-error.js';
+import { KmsClientError, kmsCodeOf } from '../../lib/errors/kms-client-error.js';
 import type { PublishedBundle, Svid, SvidIssuer } from './svid-issuer.js';
 import { parseCertificate } from '../../lib/x509/certificate.js';
 import type { KmsClient } from '../../client/kms-client.js';
 import type { KmsReplicas } from '../../client/kms-replicas.js';
+import { saysNoSuchMethod } from '../../client/upstream-sentences.js';
 import type { Prove } from '../../client/prove.js';
 import { LAST_SECOND } from '../../lib/x509/validity.js';
 
@@ -119,6 +120,11 @@ export function refusalOf(cause: unknown, wanted: 'identity' | 'token'): Service
         `no ${wanted} is available${cause instanceof KmsClientError ? ' from the KMS' : ''}`,
         { cause },
       );
+}
+
+/** True for this issuer's refusal if the KMS has no identities at all, like upstream's. */
+export function issuesNoSvids(refusal: unknown): boolean {
+  return kmsCodeOf(refusal) === 'NOT_FOUND' || saysNoSuchMethod(refusal, 'GetIdentityBundle');
 }
 
 function refuse(cause: unknown): never {

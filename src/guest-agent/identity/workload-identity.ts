@@ -22,6 +22,8 @@ export interface IdentitySource {
   bundles(signal: AbortSignal): AsyncIterable<TrustBundle>;
   /** Throws the reason if the SVID is due for renewal, and has not been replaced. */
   assertRenewed(): void;
+  /** The error of the last attempt if the SVID is due for renewal, and else null. */
+  renewalFailure(): unknown;
   /** The time of the KMS, unix seconds, once there is a bundle. The host sets the clock of this guest. */
   now(): number;
   readonly getToken: GetToken;
@@ -85,6 +87,10 @@ export class WorkloadIdentity implements Omit<IdentitySource, 'getToken'> {
       );
   }
 
+  renewalFailure(): unknown {
+    return this.#renewal.isDue ? this.#failure : null;
+  }
+
   now(): number {
     return this.#renewal.now();
   }
@@ -145,5 +151,12 @@ export function noIdentity(refusal: () => ServiceError): IdentitySource {
   const refuse = (): never => {
     throw refusal();
   };
-  return { credentials: refuse, bundles: refuse, assertRenewed: refuse, now: refuse, getToken: refuse };
+  return {
+    credentials: refuse,
+    bundles: refuse,
+    assertRenewed: refuse,
+    renewalFailure: refuse,
+    now: refuse,
+    getToken: refuse,
+  };
 }

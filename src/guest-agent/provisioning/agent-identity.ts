@@ -72,6 +72,7 @@ export function identityFor(keys: AppKeys & EpochKeys, inputs: KeyInputs, shown:
     credentials: (signal) => x509.credentials(signal),
     bundles: (signal) => x509.bundles(signal),
     assertRenewed: () => x509.assertRenewed(),
+    renewalFailure: () => x509.renewalFailure(),
     now: () => x509.now(),
     getToken: new TokenCache({ ...common, issuer, longestPauseMs: PAUSE_MS.calls }).get,
     tried,

@@ -3,7 +3,7 @@
 /** Listener, service, prpc mount and calls. Names only, so that no process loads the descriptors of another. */
 // oxfmt-ignore
 export const CATALOGUE = [
-  ["guest-agent","dstack.guestagent.v1.GuestAgent","/","GetTlsKey,GetKey,GetQuote,GetAttestation,Attest,Info,GpuInfo,EmitEvent,Sign,Verify,Version,OpenSealedEnv,GetToken"],
+  ["guest-agent","dstack.guestagent.v1.GuestAgent","/","GetTlsKey,GetKey,GetQuote,GetAttestation,Attest,Info,GpuInfo,EmitEvent,Sign,Verify,Version,OpenSealedEnv,GetToken,GetSvid"],
   ["guest-agent","dstack.guest.v1.DstackGuest","/v1","IssueCert,GetKey,Attest,AttestGpu,Info,Version"],
   ["guest-agent","SpiffeWorkloadAPI",null,"FetchX509SVID,FetchX509Bundles,FetchJWTSVID,FetchJWTBundles,ValidateJWTSVID"],
   ["kms","dstack.kms.v1.KMS","/prpc","GetKey,GetAppKey,GetKmsKey,GetAppEnvEncryptPubKey,GetSealedEnvPubKey,GetMeta,GetTempCaCert,SignCert,GetSessionEvidence,GetSessionChallenge,BindSession,GetIdentityBundle,IssueSvid,IssueJwtSvid,ExchangeEpochs"],

@@ -58,6 +58,7 @@ describe('a socket for evidence', () => {
       'EmitEvent',
       'OpenSealedEnv',
       'GetToken',
+      'GetSvid',
       'v0/GetKey',
       'v1/GetKey',
       'v1/IssueCert',

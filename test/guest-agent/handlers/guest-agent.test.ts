@@ -20,6 +20,8 @@ import { workerService } from '../../../src/guest-agent/handlers/worker.js';
 import { workerV1Service } from '../../../src/guest-agent/handlers/worker-v1.js';
 import type { CallContext } from '../../../src/http/method.js';
 import { CallScheduler } from '../../../src/lib/async/call-scheduler.js';
+import { ServiceError } from '../../../src/lib/errors/service-error.js';
+import { noIdentity } from '../../../src/guest-agent/identity/workload-identity.js';
 import { fixtureEvidence, fixtureKeys } from '../../support/agent-fixture.js';
 
 const evidence = fixtureEvidence();
@@ -44,7 +46,7 @@ const agent = {
   signer: createAppSigner(keys),
   getInfo,
   gpus: noGpus('this is a test'),
-  getToken: () => Promise.reject(new Error('no KMS')),
+  identity: noIdentity(() => new ServiceError('UNSUPPORTED_PLATFORM', 'no KMS')),
   metrics: { text: () => '' },
   build,
   turns,

@@ -10,6 +10,7 @@ it('no token is valid when the wait for the bundle ends without one', async () =
     bundles: nothing,
     credentials: nothing,
     assertRenewed: () => undefined,
+    renewalFailure: () => null,
     now: () => 0,
     getToken: () => expect.unreachable(),
   });
