@@ -18,11 +18,18 @@ const GCC_RUNTIME = 'GPL-3.0-or-later WITH GCC-exception-3.1';
 const LIBRARIES = { libc6: 'LGPL-2.1-or-later', 'libgcc-s1': GCC_RUNTIME, 'libstdc++6': GCC_RUNTIME };
 
 const { values, positionals } = parseArgs({
-  options: { base: { type: 'string' }, lean: { type: 'boolean' }, verifier: { type: 'boolean' }, agent: { type: 'boolean' } },
+  options: {
+    base: { type: 'string' },
+    lean: { type: 'boolean' },
+    verifier: { type: 'boolean' },
+    agent: { type: 'boolean' },
+  },
   allowPositionals: true,
 });
 if ([values.lean, values.verifier, values.agent].filter(Boolean).length > 1) {
-  console.error('Give one of --lean, --verifier and --agent: the verifier and the agent have one build each, which is lean');
+  console.error(
+    'Give one of --lean, --verifier and --agent: the verifier and the agent have one build each, which is lean',
+  );
   process.exit(2);
 }
 const service = ['verifier', 'agent'].find((name) => values[name]) ?? 'kms';

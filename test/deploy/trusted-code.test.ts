@@ -48,12 +48,15 @@ describe.each(BUILDS)('the build %s', (build) => {
   });
 });
 
-it.each(['agent-container', 'agent-lean', 'kms-lean', 'verifier'])('the build %s has no file of the simulator', (build) => {
-  const simulated = (name: string): readonly string[] =>
-    countOf(name).files.filter((file) => /\/simulator\/|\/simulated-/.test(file));
-  expect(simulated(build)).toEqual([]);
-  expect(simulated('kms')).not.toEqual([]);
-});
+it.each(['agent-container', 'agent-lean', 'kms-lean', 'verifier'])(
+  'the build %s has no file of the simulator',
+  (build) => {
+    const simulated = (name: string): readonly string[] =>
+      countOf(name).files.filter((file) => /\/simulator\/|\/simulated-/.test(file));
+    expect(simulated(build)).toEqual([]);
+    expect(simulated('kms')).not.toEqual([]);
+  },
+);
 
 it.each(['dev', 'init', 'fleet'])('the lean KMS has no file of the command %s', (command) => {
   const filesIn = (build: string): readonly string[] =>

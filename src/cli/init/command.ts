@@ -15,6 +15,7 @@ import { hasLeaked, isPending, leakedPinWarning } from '../shared/development/ro
 import { replaceUserFile } from '../replace-file.js';
 import { readNamed } from '../run-command.js';
 import { table } from '../table.js';
+import { checkAgentService } from './agent-service.js';
 import { manifestChanges, memberChanges } from './changes.js';
 import { filesLeftOut, usualComposeFile } from '../shared/compose/compose-files.js';
 import { readDockerCompose } from '../shared/compose/docker-compose.js';
@@ -79,6 +80,7 @@ export async function init(given: string | undefined, options: InitOptions, io: 
     { expected: published, previous },
     { ...options, appId: chosenId },
   );
+  const ofAgent = checkAgentService(compose, target.isDevelopment);
   if (!target.isDevelopment) checkProduction(compose, manifest.members, expected, settings.insecureUnmeasured);
   const runningId = ownDevelopmentId(succession);
   if (runningId !== undefined && runningId !== expected.appId)
@@ -141,6 +143,7 @@ export async function init(given: string | undefined, options: InitOptions, io: 
   const warnings = [
     ...filesLeftOut(file, given === undefined),
     ...warningsOf(compose, manifest.members),
+    ...ofAgent,
     ...ofExpected,
     ...costs,
     ...notesOnOtherOutputs(expected.appId, succession, options),

@@ -9,10 +9,16 @@ its application id, and an existing app-compose.json what was added to it by han
 the KMS and OS image are those of \`dstack dev\` in $DSTACK_DEV_DIR, else those under [production].
 That table also names where the application may run: platforms (default: ["tdx"]), or gcp_projects.
 For production it refuses code that the compose hash does not fix, such as an image without a digest.
+For gRPC, mutual TLS and tokens on a stock OS image, add the service that --print-agent prints.
 Where the files may be another application's, or go to production, choose --app-id or --new-id.
 
-Exit status: 0 done, 1 unfit for production, a file would be overwritten or an id must be chosen,
-2 unreadable or used wrongly.`;
+Exit status: 0 done, 1 unfit for a machine or for production, a file would be overwritten or an id
+must be chosen, 2 unreadable or used wrongly.`;
+
+interface OwnOptions {
+  readonly json: boolean;
+  readonly printAgent?: string;
+}
 
 export function initCommand(): Command {
   return new Command('init')
@@ -32,10 +38,16 @@ export function initCommand(): Command {
     .option('--keep-previous', 'let verifiers accept the earlier compose hashes too, during a rollout', false)
     .option('-o, --output <dir>', 'folder for both files (default: that of the Compose file)')
     .option('-f, --force', 'replace files that differ', false)
+    .option('--print-agent <image>', 'only print the Compose service that runs our agent from this image')
     .option('--json', 'print the result as JSON', false)
     .addHelpText('after', MORE_HELP)
-    .action(async (file: string | undefined, options: InitOptions & { readonly json: boolean }) => {
+    .action(async (file: string | undefined, options: InitOptions & OwnOptions) => {
       const [{ init }, { runCommand }] = await Promise.all([import('./command.js'), import('../run-command.js')]);
+      const { printAgent } = options;
+      if (printAgent !== undefined) {
+        const { printAgentService } = await import('./agent-service.js');
+        return runCommand(options.json, async () => printAgentService(printAgent));
+      }
       const forcedLikeCompose =
         file !== undefined && process.argv.some((word, at) => word === '-f' && process.argv[at + 1] === file);
       await runCommand(options.json, (io) => init(file, { ...options, forcedLikeCompose }, io));

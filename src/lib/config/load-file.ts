@@ -19,7 +19,15 @@ export function loadConfigFile(
   onConfigError: (error: string) => void = () => {},
   maxBytes = MAX_CONFIG_BYTES,
 ): unknown {
-  const text = readConfiguredText(path, maxBytes);
+  return parseConfigText(readConfiguredText(path, maxBytes), path, onConfigError);
+}
+
+/** The same for the text that the file at `path` will have. @throws ConfigError CONFIG_MALFORMED */
+export function parseConfigText(
+  text: string,
+  path: string,
+  onConfigError: (error: string) => void = () => {},
+): unknown {
   const report = (reason: string): void => onConfigError(`${path} ${reason}`);
   return readOrThrow(
     () => (isToml(path, text) ? readToml(text) : readJson(text, reportRepeats(report))),

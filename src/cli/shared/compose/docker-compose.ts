@@ -2,6 +2,7 @@ import { isVariableName } from '../../../lib/crypto/sealed-env/variables.js';
 import { readJson } from '../../../lib/encoding/json.js';
 import { decodeText } from '../../../lib/encoding/text.js';
 import { FormatError, tryRead } from '../../../lib/errors/format-error.js';
+import { AGENT_SERVICE } from './agent-service.js';
 import { type Services, servicesOf } from './extends.js';
 import { variablesIn } from './template.js';
 import { assignmentsOf, eachText, type Table, tableOf } from './tree.js';
@@ -15,7 +16,7 @@ export interface ComposeSource {
   readonly document: Table;
   /** With what they inherit through `extends`. */
   readonly services: Services;
-  /** Its `name`, else that of the first service. Docker's default, the folder, differs between checkouts. */
+  /** Its `name`, else that of its first own service. Docker's default, the folder, differs between checkouts. */
   readonly name: string;
   /** The variables that it takes from the environment, sorted. */
   readonly variables: readonly string[];
@@ -43,7 +44,7 @@ function readComposeSource(bytes: Uint8Array, judge?: typeof validate): ComposeS
   const services = servicesOf(document);
   // A misspelt `services` gets the better message there.
   if (Object.keys(document).some((key) => /serv/i.test(key))) judge?.(document, services);
-  const [first] = services.keys();
+  const [first] = [...services.keys()].toSorted((a, b) => Number(a === AGENT_SERVICE) - Number(b === AGENT_SERVICE));
   if (first === undefined) throw new FormatError('is no Docker Compose file: it has no services');
   const name = typeof document['name'] === 'string' ? document['name'] : first;
   return { text, document, services, name, variables: variablesOf(document) };

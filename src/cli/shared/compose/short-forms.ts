@@ -12,6 +12,7 @@ export interface Mount {
   readonly target: string;
   /** Whether a sealed value can choose another source. */
   readonly isChosen: boolean;
+  readonly isReadOnly: boolean;
 }
 
 const read = new WeakMap<object, readonly Mount[]>();
@@ -36,6 +37,7 @@ export function mountOf(entry: unknown): Mount | null {
       source: part('source'),
       target: part('target'),
       isChosen: hasVariable(`${entry['type']} ${entry['source']}`),
+      isReadOnly: part('read_only') === 'true',
     };
   }
   const text = withDefaults(String(entry));
@@ -44,15 +46,17 @@ export function mountOf(entry: unknown): Mount | null {
     text.length <= 2
       ? [text]
       : [...`${text}:`.matchAll(/((?:\p{L}:)?(?:\$\{[^{}]*\}|[^:])*):/gu)].map(([, part = '']) => part);
-  const [source = '', target] = parts;
+  const [source = '', target, options = ''] = parts;
+  const isReadOnly = options.split(',').includes('ro');
   const isChosen = String(entry).split(':', 1).join('').includes('$');
   if (parts.length > 3 || parts.includes('')) return null;
-  if (target === undefined) return { type: 'volume', source: '', target: source, isChosen };
+  if (target === undefined) return { type: 'volume', source: '', target: source, isChosen, isReadOnly };
   return {
     type: /^([./~]|\\\\|\p{L}:|\$\{?PWD\b|\$\{?HOME\b)/u.test(source) ? 'bind' : 'volume',
     source,
     target,
     isChosen,
+    isReadOnly,
   };
 }
 
@@ -66,6 +70,18 @@ export function isPortMapping(text: string): boolean {
   if (target === '0') return false;
   const [inner, outer] = [rangeLength(target), published === '' ? null : rangeLength(published)];
   return inner > 0 && outer !== 0 && (outer === null || outer === inner || inner === 1);
+}
+
+/** True if an entry of `ports`, in either form, needs this TCP port of the machine. */
+export function publishesTcp(entry: unknown, port: number): boolean {
+  const text = isJsonObject(entry)
+    ? `${entry['published'] ?? ''}:${entry['target']}/${entry['protocol'] ?? 'tcp'}`
+    : String(entry);
+  const [, first, last = first, target = ''] =
+    /(?:^|:)(\d+)(?:-(\d+))?:([\d-]+)(?:\/tcp)?$/i.exec(withDefaults(text)) ?? [];
+  // For a single port of the container, Docker takes any free one of a range.
+  const takesAll = first === last || rangeLength(target) > 1;
+  return takesAll && Number(first) <= port && port <= Number(last);
 }
 
 /** 0 for text that is neither a port nor a range of them. */

@@ -1,6 +1,7 @@
 import { allowedNames } from '../../../../lib/crypto/sealed-env/allowed-envs.js';
 import { type Table, textsOf } from '../tree.js';
 
+import { agentServiceWarnings } from './agent-service.js';
 import type { Application, Finding, UnmeasuredCode } from './application.js';
 import { clearSecretWarnings } from './clear-secrets.js';
 import { configWarnings } from './configs.js';
@@ -19,6 +20,7 @@ const KINDS: readonly ((application: Application) => Iterable<Finding>)[] = [
   clearSecretWarnings,
   configWarnings,
   pathWarnings,
+  agentServiceWarnings,
   newerKeyWarnings,
 ];
 const MAX_OF_A_KIND = 25;

@@ -1,4 +1,5 @@
 import { posix } from 'node:path';
+import { AGENT_SERVICE, HOST_SHARED } from '../agent-service.js';
 import { mountsOf } from '../short-forms.js';
 import { withDefaults } from '../template.js';
 import { dotted, listOf, shortened, shortOr, type Table, tableOf, textsOf } from '../tree.js';
@@ -62,6 +63,7 @@ export function* pathWarnings({ document, services, script, allowed }: Applicati
   let reachesAgent = false;
   for (const [name, service] of services)
     for (const [key, path] of pathsOf(service)) {
+      if (name === AGENT_SERVICE && key === 'volumes' && onMachine(path) === HOST_SHARED) continue;
       note(dotted(['services', name, key]), key, path);
       reachesAgent ||=
         key === 'volumes' &&
@@ -106,7 +108,7 @@ export function* pathWarnings({ document, services, script, allowed }: Applicati
   for (const name of engines) yield { place: dotted(['services', name, 'use_api_socket']), cause };
   const mayBeElsewhere = 'include' in document || [...services.values()].some((service) => 'extends' in service);
   if (!reachesAgent && !mayBeElsewhere)
-    yield 'no service can get keys: add /var/run/dstack.sock:/var/run/dstack.sock to its volumes';
+    yield 'no service can get keys: add the service that `dstack init --print-agent <image>` prints, or mount /var/run/dstack.sock:/var/run/dstack.sock';
 }
 
 /**

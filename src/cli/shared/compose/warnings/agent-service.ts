@@ -1,0 +1,38 @@
+import { AGENT_SERVICE, IMAGE_SOCKET } from '../agent-service.js';
+import { mountsOf } from '../short-forms.js';
+import { type Table, tableOf, textsOf } from '../tree.js';
+import { type Application, listed } from './application.js';
+import { onMachine } from './paths.js';
+
+/** What works with the service of our agent, but not as its author expects. */
+export function* agentServiceWarnings({ document, services }: Application): Iterable<string> {
+  const agent = services.get(AGENT_SERVICE);
+  if (agent === undefined) return;
+  const others = (isMeant: (service: Table) => boolean): string[] =>
+    [...services].flatMap(([name, service]) => (name !== AGENT_SERVICE && isMeant(service) ? [name] : []));
+  const volumes = volumesOf(agent);
+
+  const ofImage = others((service) =>
+    mountsOf(service).some(({ type, source }) => type === 'bind' && onMachine(source) === onMachine(IMAGE_SOCKET)),
+  );
+  if (ofImage.length > 0)
+    yield `service ${listed(ofImage)}: SDKs prefer ${IMAGE_SOCKET}, whose agent has no gRPC, SVIDs or tokens, and gives every key; mount only a volume of ${AGENT_SERVICE}`;
+  const heirs = others((service) =>
+    textsOf(service['volumes_from']).some((from) => from.split(':')[0] === AGENT_SERVICE),
+  );
+  if (heirs.length > 0)
+    yield `service ${listed(heirs)}: volumes_from ${AGENT_SERVICE} brings all keys and the key of the disk; mount only its volume`;
+  const clients = others((service) => volumesOf(service).some((name) => volumes.includes(name)));
+  if (clients.length + ofImage.length + heirs.length === 0 && !('include' in document))
+    yield `no service reaches ${AGENT_SERVICE}: mount its volume, as in dstack:/run/dstack:ro`;
+
+  const declared = tableOf(document['volumes']);
+  const onDisk = volumes.filter((name) => tableOf(tableOf(declared[name])['driver_opts'])['type'] !== 'tmpfs');
+  if (onDisk.length > 0)
+    yield `volume ${listed(onDisk)} of ${AGENT_SERVICE} would keep private keys and expired files across a reboot; give it driver_opts: { type: tmpfs, device: tmpfs }`;
+  if (!/^(always|unless-stopped)$/.test(String(agent['restart'])))
+    yield `service ${AGENT_SERVICE} would stay down after it ends; add restart: always`;
+}
+
+const volumesOf = (service: Table): string[] =>
+  mountsOf(service).flatMap(({ type, source }) => (type === 'volume' && source !== '' ? [source] : []));

@@ -1,0 +1,90 @@
+import { expect, it } from 'vitest';
+import { parse } from 'yaml';
+import { printAgentService } from '../../../src/cli/init/agent-service.js';
+import { DIGEST, IMAGE, newRoot, osImage, project, SOCKET } from '../../support/cli/project.js';
+
+const production = { rootCa: newRoot(), osImage };
+const VOLUME = 'dstack:/run/dstack';
+const SHARED = '/dstack/.host-shared:/dstack/.host-shared';
+const printed = parse(printAgentService(`agent${DIGEST}`).text.join('\n')) as { services: { 'dstack-agent': object } };
+
+interface Change {
+  readonly agent?: object;
+  readonly web?: object;
+  readonly top?: object;
+}
+
+function application({ agent, web, top }: Change = {}, settings = '') {
+  const services = {
+    'dstack-agent': { ...printed.services['dstack-agent'], ...agent },
+    web: { image: IMAGE, volumes: [`${VOLUME}:ro`], ...web },
+  };
+  return project({ 'compose.yaml': JSON.stringify({ ...printed, services, ...top }), 'dstack-app.toml': settings });
+}
+
+const withSettings = (content: string, target = '/etc/dstack/dstack.toml'): Change => ({
+  agent: { configs: [{ source: 'agent', target }], labels: { settings: content } },
+  top: { configs: { agent: { content } } },
+});
+
+it('the printed service gets no warning, and the application is not named after it', async () => {
+  const { init, members } = await application();
+  expect((await init(production)).warnings).toEqual([]);
+  expect(members()['name']).toBe('web');
+  expect(() => printAgentService('a\nb: c')).toThrow('takes an image');
+});
+
+it.each<[string, Change]>([
+  ['web.ports', { web: { ports: ['8090:80'] } }],
+  ['web.ports', { web: { ports: ['127.0.0.1:8089-8091:79-81/tcp'] } }],
+  ['dstack-agent.ports', { agent: { ports: [{ published: 8090, target: 8090 }] } }],
+  ['dstack-agent.image', { agent: { image: 'agent:1' } }],
+  ['dstack-agent.image', { agent: { build: { dockerfile_inline: 'FROM scratch' } } }],
+  ['dstack-agent.volumes', { agent: { volumes: [`${SHARED}:ro`, VOLUME] } }],
+  ['dstack-agent.volumes', { agent: { volumes: [SOCKET, SHARED, VOLUME] } }],
+  ['dstack-agent.environment', { agent: { environment: ['RUST_LOG'] } }],
+  ['dstack-agent.environment', { agent: { environment: { RUST_LOG: '${LEVEL:-info}' } } }],
+  ['dstack-agent.env_file', { agent: { env_file: '/dstack/.host-shared/.decrypted-env' } }],
+  ['dstack-agent.user', { agent: { user: '1000' } }],
+  ['dstack-agent.working_dir', { agent: { working_dir: '/run/dstack' } }],
+  ['dstack-agent.network_mode', { agent: { network_mode: 'host', ports: [] } }],
+  ['dstack-agent.configs', withSettings('[identity]\nfolder = "/run/svid"')],
+  ['dstack-agent.configs', withSettings('[identity')],
+  ['dstack-agent.configs', withSettings('default.core.provisioning.source = "kms"')],
+  ['dstack-agent.configs', withSettings('', '/etc/dstack.toml')],
+])('refuses %s in %j, whatever is accepted as unmeasured', async (place, change) => {
+  const { init, has } = await application(change, `insecure_unmeasured = ["services.${place}"]`);
+  await expect(init(production)).rejects.toThrow(
+    new RegExp(`nothing was written\\n  services\\.${place}: .*\\n\`dstack`),
+  );
+  expect(has('app-compose.json')).toBe(false);
+});
+
+it.each<Change>([
+  { agent: { ports: ['443:8090', '8090', '8090:8090/udp', '8090-8099:8090'], user: 'root', environment: ['A=b'] } },
+  withSettings('[identity]\ndirectory = "/run/dstack/svid"'),
+])('accepts %j', async (change) => {
+  expect((await (await application(change)).init(production)).warnings).toEqual([]);
+});
+
+it.each<[string, Change]>([
+  ['service web: SDKs prefer /var/run/dstack.sock', { web: { volumes: [`${VOLUME}:ro`, SOCKET] } }],
+  ['service web: volumes_from dstack-agent', { web: { volumes_from: ['dstack-agent:ro'] } }],
+  ['no service reaches dstack-agent', { web: { volumes: [] } }],
+  ['services.web.volumes: /dstack/.host-shared has none of your files', { web: { volumes: [VOLUME, `${SHARED}:ro`] } }],
+  ['volume dstack of dstack-agent would keep private keys', { top: { volumes: { dstack: null } } }],
+  ['would stay down', { agent: { restart: 'no' } }],
+  [
+    'give up a protection: default.core.provisioning',
+    withSettings('default.core.provisioning.insecure_allow_unattested_kms = true'),
+  ],
+  ['a second boot keeps the old file', { ...withSettings('[identity]'), agent: { ...withSettings('').agent } }],
+])('warns: %s', async (warning, change) => {
+  expect((await (await application(change)).init(production)).warnings).toEqual([expect.stringContaining(warning)]);
+});
+
+it('only warns of an image without a digest for development', async () => {
+  const { init, enterDevelopment } = await application({ agent: { image: 'dstack-agent' } });
+  enterDevelopment('ef'.repeat(32));
+  expect((await init()).warnings).toEqual([expect.stringContaining('has no digest')]);
+});
