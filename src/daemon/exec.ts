@@ -1,19 +1,24 @@
 import { accessSync, constants, existsSync, statSync } from 'node:fs';
-import { delimiter, resolve } from 'node:path';
+import { delimiter, isAbsolute } from 'node:path';
 import { DstackError, messageChain } from '../lib/errors/base.js';
 import { loadNative } from '../native/loader.js';
 
 export class ExecError extends DstackError<'PROGRAM_NOT_FOUND' | 'PROGRAM_NOT_EXECUTABLE'> {}
 
-/** Searches as execvp(3) does. @throws ExecError */
+/** Searches as execvp(3) does, and gives an absolute path. @throws ExecError */
 export function findProgram(name: string, searchPath = '/bin:/usr/bin'): string {
-  const candidates = name.includes('/') ? [name] : searchPath.split(delimiter).map((folder) => resolve(folder, name));
+  const candidates = (
+    name.includes('/') ? [name] : searchPath.split(delimiter).map((folder) => `${folder || '.'}/${name}`)
+  ).map(absolute);
   const found = candidates.find(isExecutable);
   if (found !== undefined) return found;
   throw name !== '' && candidates.some((path) => existsSync(path))
     ? new ExecError('PROGRAM_NOT_EXECUTABLE', `${name} is not executable`)
     : new ExecError('PROGRAM_NOT_FOUND', `${name}: command not found`);
 }
+
+/** `resolve` would drop the part before `..`, which may be a link to another folder. */
+const absolute = (path: string): string => (isAbsolute(path) ? path : `${process.cwd()}/${path}`);
 
 /** Turns off Node's debugger and core files; the limit on those outlives execve. False if there is no addon for that. */
 export function protectMemory(): boolean {

@@ -1,7 +1,16 @@
 import { spawn, spawnSync } from 'node:child_process';
 import { generateKeyPairSync } from 'node:crypto';
 import { once } from 'node:events';
-import { appendFileSync, mkdtempSync, readFileSync, rmSync, utimesSync, writeFileSync } from 'node:fs';
+import {
+  appendFileSync,
+  mkdirSync,
+  mkdtempSync,
+  readFileSync,
+  rmSync,
+  symlinkSync,
+  utimesSync,
+  writeFileSync,
+} from 'node:fs';
 import { tmpdir } from 'node:os';
 import { join } from 'node:path';
 import { setTimeout as delay } from 'node:timers/promises';
@@ -88,6 +97,17 @@ it('hands over signals, standard streams and the exit status', async () => {
   expect(await once(program, 'exit')).toEqual([null, 'SIGUSR1']);
   writeFileSync(at('script'), '#!/no/interpreter\n', { mode: 0o755 });
   expect([dstack('run ./script').status, dstack('run ./missing').status]).toEqual([126, 127]);
+});
+
+it('starts a program by a relative path, as a shell does', () => {
+  mkdirSync(at('bin/below'), { recursive: true });
+  symlinkSync('bin/below', at('link'));
+  for (const name of ['server', 'bin/service'])
+    writeFileSync(at(name), `#!/bin/sh\necho ${name} "$1" \${#K}\n`, { mode: 0o755 });
+  const outputs = ['./server', 'bin/service', 'link/../service'].map(
+    (name) => dstack(`run --key K=a -- ${name} x`).stdout,
+  );
+  expect(outputs).toEqual(['server x 64\n', 'bin/service x 64\n', 'bin/service x 64\n']);
 });
 
 it('starts nothing for another application, a changed byte or a name that is not allowed', async () => {
