@@ -48,6 +48,18 @@ async function check(address: string, rows: readonly (readonly [string, number, 
 
 const ON_SOCKET = "is on the guest agent's socket dstack.sock.";
 
+it('a form in place of JSON keeps the text of the error, and gets a hint', async () => {
+  const socket = (await startAgent()).directory.dstackSock;
+  const form = { 'content-type': 'application/x-www-form-urlencoded' };
+  for (const line of ['POST /GetKey', 'POST /GetKey?json'])
+    expect(JSON.parse((await ask(socket, line, form, 'name=my-api-key')).slice(4))).toEqual({
+      error: 'expected ident at line 1 column 2',
+      code: 'INVALID_ARGUMENT',
+      hint: expect.stringMatching(/^The body must be a JSON object, and not a form\. Its fields are path, /),
+    });
+  expect(await ask(socket, 'POST /GetKey', form, '{"path":a=b}')).not.toContain('hint');
+});
+
 it("the agent's socket names the right path, in the caller's version of the API", async () => {
   const socket = (await startAgent()).directory.dstackSock;
   await check(socket, [

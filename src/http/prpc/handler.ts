@@ -11,6 +11,7 @@ import { decodeBody, decodeQuery } from './decode-request.js';
 import { encodePrpcErrorBinary, encodePrpcErrorJson } from './encode-error.js';
 import { encodePrpcJson } from './encode-json.js';
 import { namingField } from './field-error.js';
+import { formHint } from './form-hint.js';
 import { prpcMethodName } from './method-name.js';
 import { methodTable, type PrpcEntry, type PrpcStatuses } from './method-table.js';
 import { encodingOf, type PrpcEncoding, prpcMode, type PrpcMode } from './mode.js';
@@ -90,7 +91,9 @@ export function prpcHandler(
         }
       };
       const work = (): Answer | Promise<Answer> => entry.handler(decode(body, encoding), call);
-      pipeline.perform(call, work, null, done, (error) => fail(namingField(error), encoding));
+      pipeline.perform(call, work, null, done, (error) =>
+        fail(namingField(error), encoding, encoding === 'json' ? formHint(entry, body) : undefined),
+      );
     };
     const read = (): void => {
       if (verb !== 'POST' && fields.length === 0) arrived(NO_BODY);
