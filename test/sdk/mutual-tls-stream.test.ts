@@ -80,7 +80,7 @@ describe('the first call', () => {
 
   it("says what to use under upstream's agent, which has no such path", async () => {
     const endpoint = await serveOnSocket((_, response) => response.writeHead(404).end('<!DOCTYPE html>'));
-    const message = expect.stringMatching(/Under upstream's agent, use getTlsKey.*mutual-tls\.md/);
+    const message = expect.stringMatching(/Beside upstream's agent, add the service dstack-agent.*agent-container\.md/);
     await expect(identity({ endpoint })).rejects.toMatchObject({ code: 'REFUSED', message });
   });
 

@@ -4,6 +4,7 @@ import asyncio
 import io
 import re
 import socket
+import time
 from contextlib import closing
 from http import HTTPStatus
 from http.client import HTTPConnection, HTTPException, HTTPResponse, IncompleteRead, LineTooLong
@@ -12,7 +13,17 @@ from typing import Any, cast
 from urllib.parse import urlsplit
 
 from ._address import agent_address, explain_failure, is_url
-from ._connection import CHUNK, MAX_ANSWER, AgentConnection, Connection, check_size, timed_out, write_request
+from ._connection import (
+    CHUNK,
+    MAX_ANSWER,
+    PAUSE,
+    AgentConnection,
+    Connection,
+    check_size,
+    may_wait,
+    timed_out,
+    write_request,
+)
 from ._error import DstackError
 from ._exchange import Call, Reply, Request
 
@@ -29,7 +40,7 @@ class AsyncAgentConnection(Connection):
                 request = next(call)
                 while True:
                     try:
-                        reply = await _post(agent_address(self._endpoint), request, self._timeout_of(request))
+                        reply = await _post_when_there(self._endpoint, request, self._timeout_of(request))
                     except DstackError as error:
                         request = call.throw(error)
                     else:
@@ -44,6 +55,18 @@ class AsyncAgentConnection(Connection):
     async def run_to_end[T](self, call: Call[T]) -> T:
         """The agent goes on with a cancelled call, so a call that holds one of a few places must go on too."""
         return await asyncio.shield(self.run(call))
+
+
+async def _post_when_there(endpoint: str | None, request: Request, timeout: float) -> Reply:
+    until = time.monotonic() + timeout
+    while True:
+        address = agent_address(endpoint)
+        try:
+            return await _post(address, request, timeout)
+        except DstackError as error:
+            if not may_wait(address, error, until):
+                raise
+        await asyncio.sleep(PAUSE)
 
 
 async def _post(address: str, request: Request, timeout: float) -> Reply:

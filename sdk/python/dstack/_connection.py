@@ -7,7 +7,7 @@ from http.client import HTTPConnection, HTTPException, HTTPSConnection
 from typing import cast
 from urllib.parse import urlsplit
 
-from ._address import agent_address, explain_failure, is_url
+from ._address import agent_address, explain_failure, is_awaited, is_url
 from ._error import DstackError
 from ._exchange import Call, Reply, Request
 
@@ -16,6 +16,8 @@ TIMEOUT = 30.0
 #: Bytes. Info with a compose file of 50 MiB is the largest answer, and escapes can make that four times as long.
 MAX_ANSWER = (4 * 50 + 32) * 1024 * 1024
 CHUNK = 64 * 1024
+#: Seconds between attempts to reach an agent that does not listen yet.
+PAUSE = 0.1
 
 
 class Connection:
@@ -36,7 +38,7 @@ class AgentConnection(Connection):
                 request = next(call)
                 while True:
                     try:
-                        reply = _post(agent_address(self._endpoint), request, self._timeout_of(request))
+                        reply = _post_when_there(self._endpoint, request, self._timeout_of(request))
                     except DstackError as error:
                         request = call.throw(error)
                     else:
@@ -57,6 +59,23 @@ def check_size(length: int) -> None:
 
 def timed_out(request: Request, timeout: float) -> DstackError:
     return DstackError("TIMEOUT", f"the guest agent did not answer {request.path} in {timeout:g} s")
+
+
+def _post_when_there(endpoint: str | None, request: Request, timeout: float) -> Reply:
+    """After a reboot Docker starts containers in any order, and the agent's container may restart at any time."""
+    until = time.monotonic() + timeout
+    while True:
+        address = agent_address(endpoint)
+        try:
+            return _post(address, request, timeout)
+        except DstackError as error:
+            if not may_wait(address, error, until):
+                raise
+        time.sleep(PAUSE)
+
+
+def may_wait(address: str, error: DstackError, until: float) -> bool:
+    return is_awaited(address, error.__cause__) and time.monotonic() < until
 
 
 def _post(address: str, request: Request, timeout: float) -> Reply:

@@ -4,16 +4,20 @@ use crate::Error;
 use std::io;
 use std::path::Path;
 
-/// Where the guest agent listens, depending on the version of the OS image. The first one that exists is used.
+/// Where a container mounts a volume with the socket. The folder is there before the agent is, and outlasts it.
+const VOLUMES: [&str; 2] = ["/run/dstack", "/var/run/dstack"];
+/// Those of an OS image, then those in a volume. The first one that exists is used.
 const SOCKETS: [&str; 4] =
-    ["/var/run/dstack.sock", "/run/dstack.sock", "/var/run/dstack/dstack.sock", "/run/dstack/dstack.sock"];
+    ["/var/run/dstack.sock", "/run/dstack.sock", "/run/dstack/dstack.sock", "/var/run/dstack/dstack.sock"];
 
 pub(crate) const USE_SOCKET: &str =
     "Use the path of dstack.sock: /var/run/dstack.sock, or the one that `dstack dev` prints";
 
 const LOAD_ENV: &str = "when it is ready, load the env file that it prints in this shell";
-const MOUNT: &str =
-    "mount it into the container (in the Compose file, volumes: [\"/var/run/dstack.sock:/var/run/dstack.sock\"])";
+const MOUNT: &str = "mount it into the container (in the Compose file, volumes: [\"dstack:/run/dstack:ro\"] \
+                     beside a service dstack-agent, or else [\"/var/run/dstack.sock:/var/run/dstack.sock\"])";
+const AGENT_IS_AWAY: &str = "the guest agent of this volume is not running. \
+                             Read the log of the service dstack-agent, and check that it mounts the same volume";
 
 #[derive(Debug, PartialEq)]
 pub(crate) enum Address {
@@ -33,7 +37,8 @@ impl Address {
         match given {
             Some(given) => Self::parse(given),
             None => {
-                let path = SOCKETS.into_iter().find(|path| Path::new(path).exists()).unwrap_or(SOCKETS[0]);
+                let present = SOCKETS.into_iter().find(|path| Path::new(path).exists());
+                let path = present.or_else(|| SOCKETS.into_iter().find(|path| is_in_volume(path))).unwrap_or(SOCKETS[0]);
                 Ok(Self::Unix(path.to_owned()))
             }
         }
@@ -61,17 +66,21 @@ impl Address {
         Ok(Self::Http { host, prefix })
     }
 
+    /// Whether a connection failed because an agent has yet to listen in its volume. Nothing was sent then.
+    pub(crate) fn is_awaited(&self, cause: &io::Error) -> bool {
+        matches!(self, Self::Unix(path) if is_in_volume(path) && how_gone(path, cause).is_some())
+    }
+
     /// Says what to do about a failed connection.
     pub(crate) fn explain(&self, cause: &io::Error) -> String {
         let path = match self {
             Self::Http { host, .. } => return format!("no guest agent at http://{host}: {cause}. {USE_SOCKET}"),
             Self::Unix(path) => path,
         };
-        let gone = match cause.kind() {
-            io::ErrorKind::NotFound => Some("no socket"),
-            io::ErrorKind::ConnectionRefused if !Path::new(path).is_dir() => Some("nothing listens"),
-            _ => None,
-        };
+        let gone = how_gone(path, cause);
+        if let Some(gone) = gone.filter(|_| is_in_volume(path)) {
+            return format!("{gone} at {path}: {AGENT_IS_AWAY}");
+        }
         if let Some((gone, environment)) = gone.zip(development_environment(path)) {
             return format!(
                 "{gone} at {path}: start `dstack dev` if it has stopped, \
@@ -94,6 +103,18 @@ impl Address {
             ),
             _ => format!("the guest agent at {path} broke the connection: {cause}"),
         }
+    }
+}
+
+fn is_in_volume(socket: &str) -> bool {
+    socket.rsplit_once('/').is_some_and(|(folder, _)| VOLUMES.contains(&folder) && Path::new(folder).exists())
+}
+
+fn how_gone(socket: &str, cause: &io::Error) -> Option<&'static str> {
+    match cause.kind() {
+        io::ErrorKind::NotFound => Some("no socket"),
+        io::ErrorKind::ConnectionRefused if !Path::new(socket).is_dir() => Some("nothing listens"),
+        _ => None,
     }
 }
 

@@ -11,6 +11,8 @@ use std::time::{Duration, Instant};
 
 /// Evidence takes the hardware up to a few seconds.
 const TIMEOUT: Duration = Duration::from_secs(30);
+/// Between attempts to reach an agent that does not listen yet.
+const PAUSE: Duration = Duration::from_millis(100);
 /// Bytes. Info with a compose file of 50 MiB is the largest answer, and escapes can make that four times as long.
 const MAX_ANSWER: usize = (4 * 50 + 32) * 1024 * 1024;
 
@@ -75,8 +77,10 @@ fn exchange(address: &Address, path: &str, body: &str, timeout: Duration) -> Res
         "POST {prefix}{path} HTTP/1.0\r\nHost: {host}\r\nContent-Type: application/json\r\n\
          Content-Length: {length}\r\n\r\n{body}"
     );
-    let deadline = Instant::now() + timeout;
-    let ask = || open(address, timeout).and_then(|stream| talk(stream, request.as_bytes(), deadline));
+    let ask = || {
+        let (stream, deadline) = open_when_there(address, timeout)?;
+        talk(stream, request.as_bytes(), deadline)
+    };
     let mut answer = ask();
     // An event is not repeated, since it may have been measured.
     if path != "/EmitEvent" && broke_off(&answer) {
@@ -115,6 +119,19 @@ impl Stream for TcpStream {
     fn set_timeout(&self, timeout: Duration) -> io::Result<()> {
         self.set_read_timeout(Some(timeout))?;
         self.set_write_timeout(Some(timeout))
+    }
+}
+
+/// After a reboot Docker starts containers in any order, and the agent's container may restart at any time.
+/// Gives the deadline of the call too, which begins after that wait.
+fn open_when_there(address: &Address, timeout: Duration) -> io::Result<(Box<dyn Stream>, Instant)> {
+    let until = Instant::now() + timeout;
+    loop {
+        let deadline = Instant::now() + timeout;
+        match open(address, timeout) {
+            Err(cause) if address.is_awaited(&cause) && Instant::now() < until => std::thread::sleep(PAUSE),
+            opened => return Ok((opened?, deadline)),
+        }
     }
 }
 

@@ -1,35 +1,64 @@
-import { existsSync, readdirSync, statSync } from 'node:fs';
-import { join, resolve } from 'node:path';
+import { existsSync, readdirSync } from 'node:fs';
+import { dirname, join, resolve } from 'node:path';
 
-/** Where the guest agent listens, depending on the version of the OS image. The first one that exists is used. */
-const SOCKETS = [
-  '/var/run/dstack.sock',
-  '/run/dstack.sock',
-  '/var/run/dstack/dstack.sock',
-  '/run/dstack/dstack.sock',
-] as const;
+/** Where the agent of an OS image listens. */
+const OF_IMAGE = ['/var/run/dstack.sock', '/run/dstack.sock'] as const;
+/** Where a container mounts a volume with the socket. The folder is there before the agent is, and outlasts it. */
+const VOLUMES: readonly string[] = ['/run/dstack', '/var/run/dstack'];
+const OF_VOLUME = VOLUMES.map((folder) => `${folder}/dstack.sock`);
+const SOCKETS = [...OF_IMAGE, ...OF_VOLUME];
+/** An agent in a volume is that of dstack-node. The one of the OS image may be upstream's, which has no SVIDs. */
+export const VOLUME_FIRST = [...OF_VOLUME, ...OF_IMAGE];
 
 export const USE_SOCKET = 'Use the path of dstack.sock: /var/run/dstack.sock, or the one that `dstack dev` prints';
 
 const LOAD_ENV = 'when it is ready, load the env file that it prints in this shell';
+const MOUNT =
+  'mount it into the container (in the Compose file, volumes: ["dstack:/run/dstack:ro"] beside a service dstack-agent, ' +
+  'or else ["/var/run/dstack.sock:/var/run/dstack.sock"])';
+const AGENT_IS_AWAY =
+  'the guest agent of this volume is not running. ' +
+  'Read the log of the service dstack-agent, and check that it mounts the same volume';
 
 /** An http(s) URL, or the path of a unix socket. */
 export type AgentAddress = { readonly url: URL } | { readonly socketPath: string };
 
 /**
  * The address given to the client, else that of the environment, else the usual socket.
+ * @param usual the first one that exists is used
  * @throws TypeError for a malformed URL
  */
-export function agentAddress(endpoint: string | undefined): AgentAddress {
-  const given = endpoint || process.env['DSTACK_SIMULATOR_ENDPOINT'];
-  if (!given) return { socketPath: SOCKETS.find((path) => existsSync(path)) ?? SOCKETS[0] };
+export function agentAddress(endpoint: string | undefined, usual: readonly string[] = SOCKETS): AgentAddress {
+  const given = givenEndpoint(endpoint);
+  if (!given)
+    return { socketPath: usual.find((path) => existsSync(path)) ?? OF_VOLUME.find(isInVolume) ?? OF_IMAGE[0] };
   if (/^https?:\/\//.test(given)) return { url: new URL(given) };
   return { socketPath: given.replace(/^unix:/, '') };
 }
 
+const givenEndpoint = (endpoint: string | undefined): string | undefined =>
+  endpoint || process.env['DSTACK_SIMULATOR_ENDPOINT'];
+
+function isInVolume(socketPath: string): boolean {
+  const folder = dirname(socketPath);
+  return VOLUMES.includes(folder) && existsSync(folder);
+}
+
+/** The socket that a mounted volume should have but lacks, unless an address was given. */
+export function missingInVolume(endpoint: string | undefined): string | undefined {
+  if (givenEndpoint(endpoint) || OF_VOLUME.some((path) => existsSync(path))) return undefined;
+  return OF_VOLUME.find(isInVolume);
+}
+
+/** True if a connection failed with `code` because an agent has yet to listen in its volume. Nothing was sent then. */
+export function isAwaited(address: AgentAddress, code: string | undefined): boolean {
+  if (!('socketPath' in address) || (code !== 'ENOENT' && code !== 'ECONNREFUSED')) return false;
+  return isInVolume(address.socketPath) && explainFolder(address.socketPath) === null;
+}
+
 /** Says what to do about a folder in place of the socket; null for anything else. One that is not empty may hold keys. */
 export function explainFolder(path: string): { readonly cause: string; readonly remedy: string } | null {
-  if (!existsSync(path) || !statSync(path).isDirectory()) return null;
+  if (!existsSync(`${path}/`)) return null;
   if (isEmpty(path)) {
     return {
       cause: 'Docker makes one when a container starts before the socket exists',
@@ -67,30 +96,25 @@ export function explainFailure(address: AgentAddress, code: string | undefined, 
     return `no guest agent at ${address.url.href}: ${code ?? 'the connection broke'}. ${USE_SOCKET}`;
   const { socketPath } = address;
   if (code === 'EACCES') return `no permission to use the socket ${socketPath}: run as a user who may write to it`;
+  const gone = `${code === 'ENOENT' ? 'no socket' : 'nothing listens'} at ${socketPath}`;
+  if (isAwaited(address, code)) return `${gone}: ${AGENT_IS_AWAY}`;
   const ofFolder = explainFolder(socketPath);
   const isGone = code === 'ENOENT' || (code === 'ECONNREFUSED' && ofFolder === null);
   const environment = isGone ? developmentEnvironment(socketPath) : null;
   if (environment !== null) {
-    return (
-      `${code === 'ENOENT' ? 'no socket' : 'nothing listens'} at ${socketPath}: ` +
-      `start \`dstack dev\` if it has stopped, and ${LOAD_ENV} (last time: \`. ${environment}\`)`
-    );
+    return `${gone}: start \`dstack dev\` if it has stopped, and ${LOAD_ENV} (last time: \`. ${environment}\`)`;
   }
   if (code === 'ENOENT') {
     const otherwise =
-      ignoresEnvironment || !SOCKETS.some((usual) => usual === socketPath)
+      ignoresEnvironment || !SOCKETS.includes(socketPath)
         ? `, or correct the path. ${USE_SOCKET}`
         : `. Without a TEE, start \`dstack dev\`, and ${LOAD_ENV} (without --onboard or --dir: \`. ~/.dstack-dev/env\`)`;
-    return (
-      `no socket at ${socketPath}: mount it into the container ` +
-      '(in the Compose file, volumes: ["/var/run/dstack.sock:/var/run/dstack.sock"])' +
-      otherwise
-    );
+    return `${gone}: ${MOUNT}${otherwise}`;
   }
   if (ofFolder !== null) return `${socketPath} is a directory: ${ofFolder.cause}. ${ofFolder.remedy}`;
   if (code === 'ECONNREFUSED') {
     return (
-      `nothing listens at ${socketPath}: the guest agent is not running, ` +
+      `${gone}: the guest agent is not running, ` +
       'or it was restarted after this container started; then restart the container'
     );
   }

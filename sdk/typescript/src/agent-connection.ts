@@ -1,16 +1,22 @@
 import { type ClientRequest, type IncomingMessage, request as httpRequest, type RequestOptions } from 'node:http';
 import { request as httpsRequest } from 'node:https';
-import { type AgentAddress, agentAddress, explainFailure, USE_SOCKET } from './agent-address.js';
+import { setTimeout as sleep } from 'node:timers/promises';
+import { type AgentAddress, agentAddress, explainFailure, isAwaited, USE_SOCKET } from './agent-address.js';
 import { Answer } from './answer.js';
 import { DstackError } from './dstack-error.js';
 import { checkTimeout, EPOCH_NAME, readOptions } from './options.js';
 
 export interface ClientOptions {
-  /** Milliseconds a call may take. Default: 30000; evidence takes the hardware up to a few seconds. */
+  /**
+   * Milliseconds a call may take. Default: 30000; evidence takes the hardware up to a few seconds. Before that, a call
+   * waits as long for a socket in a mounted volume.
+   */
   readonly timeoutMs?: number;
 }
 
 const TIMEOUT_MS = 30_000;
+/** Milliseconds between attempts to reach an agent that does not listen yet. */
+const PAUSE_MS = 100;
 /** Bytes. Info with a compose file of 50 MiB is the largest answer, and escapes can make that four times as long. */
 const MAX_ANSWER = (4 * 50 + 32) * 1024 * 1024;
 
@@ -38,7 +44,7 @@ export class AgentConnection {
    * @throws DstackError
    */
   async call(path: string, message: Readonly<Record<string, unknown>>, timeoutMs = this.#timeoutMs): Promise<Answer> {
-    const ask = (): Promise<HttpAnswer> => post(agentAddress(this.#endpoint), path, JSON.stringify(message), timeoutMs);
+    const ask = (): Promise<HttpAnswer> => postWhenThere(this.#endpoint, path, JSON.stringify(message), timeoutMs);
     const { status, text } = await ask().catch((error: unknown) => {
       if (isRepeatable(path, error)) return ask();
       throw error;
@@ -88,6 +94,23 @@ function codeOf(error: unknown): string | undefined {
 interface HttpAnswer {
   readonly status: number;
   readonly text: string;
+}
+
+/** After a reboot Docker starts containers in any order, and the agent's container may restart at any time. */
+async function postWhenThere(
+  endpoint: string | undefined,
+  path: string,
+  body: string,
+  timeoutMs: number,
+): Promise<HttpAnswer> {
+  for (const until = performance.now() + timeoutMs; ; await sleep(PAUSE_MS)) {
+    const address = agentAddress(endpoint);
+    try {
+      return await post(address, path, body, timeoutMs);
+    } catch (error) {
+      if (!isAwaited(address, codeOf(Object(error).cause)) || performance.now() >= until) throw error;
+    }
+  }
 }
 
 async function post(address: AgentAddress, path: string, body: string, timeoutMs: number): Promise<HttpAnswer> {

@@ -1,7 +1,7 @@
 import { DstackError } from './dstack-error.js';
 import { askWhyOverdue, overdueError, overdueAt } from './overdue-renewal.js';
 import type { Svid } from './svid.js';
-import { fetchSvids } from './workload-api.js';
+import { AgentAwaited, fetchSvids } from './workload-api.js';
 
 /** Milliseconds before the agent is asked again. It asks the KMS at its own pace, so this costs only a local call. */
 const PAUSE = { first: 100, most: 2_000 };
@@ -141,7 +141,9 @@ export class SvidSource {
     // The KMS refuses this application. After any other failure, the SVID serves until it expires.
     if (error.code === 'MEASUREMENT_NOT_FOUND') this.#replace(null);
     if (this.#starting !== null) {
-      if (!PASSING.has(error.code) && !PASSING.has(Object(error.cause).code)) this.#starting.reject(error);
+      const isPassing =
+        error instanceof AgentAwaited || PASSING.has(error.code) || PASSING.has(Object(error.cause).code);
+      if (!isPassing) this.#starting.reject(error);
       return;
     }
     // A stream that worked and can be opened again at once is no failure.

@@ -2,7 +2,14 @@
 import { type ClientRequest, type IncomingMessage, request as httpRequest, type RequestOptions } from 'node:http';
 import { request as httpsRequest } from 'node:https';
 import { fileURLToPath } from 'node:url';
-import { type AgentAddress, agentAddress, explainFailure } from './agent-address.js';
+import {
+  type AgentAddress,
+  agentAddress,
+  explainFailure,
+  isAwaited,
+  missingInVolume,
+  VOLUME_FIRST,
+} from './agent-address.js';
 import { DstackError } from './dstack-error.js';
 import { warnOnce } from './options.js';
 import { malformed, readSvid, type Svid } from './svid.js';
@@ -64,7 +71,9 @@ export async function* fetchSvids(
   signal: AbortSignal,
   headers: Readonly<Record<string, string>> = {},
 ): AsyncGenerator<Svid> {
-  const address = agentAddress(endpoint);
+  // In this order, a socket that appears in between is no reason to give up.
+  const awaited = missingInVolume(endpoint);
+  const address = agentAddress(endpoint, VOLUME_FIRST);
   const request = open(address, {
     method: 'POST',
     agent: false,
@@ -78,14 +87,23 @@ export async function* fetchSvids(
       request.once('socket', (socket) => socket.unref());
       request.end(EMPTY_REQUEST);
     });
-    checkIsStream(response);
+    checkIsStream(response, awaited);
     yield* readStream(response);
   } catch (cause) {
     if (cause instanceof DstackError) throw cause;
-    throw new DstackError('UNREACHABLE', explainFailure(address, Object(cause).code), { cause });
+    throw unreachable(address, cause);
   } finally {
     request.destroy();
   }
+}
+
+/** The agent has yet to listen in its volume. */
+export class AgentAwaited extends DstackError {}
+
+function unreachable(address: AgentAddress, cause: unknown): DstackError {
+  const { code } = Object(cause);
+  const Failure = isAwaited(address, code) ? AgentAwaited : DstackError;
+  return new Failure('UNREACHABLE', explainFailure(address, code), { cause });
 }
 
 function open(address: AgentAddress, options: RequestOptions): ClientRequest {
@@ -97,15 +115,17 @@ function open(address: AgentAddress, options: RequestOptions): ClientRequest {
     : httpRequest(url, options);
 }
 
-function checkIsStream({ statusCode = 0, headers }: IncomingMessage): void {
+/** @param awaited a socket at which another agent should be */
+function checkIsStream({ statusCode = 0, headers }: IncomingMessage, awaited: string | undefined): void {
   if (statusCode === 200 && headers['content-type'] === MEDIA_TYPE) return;
   if (statusCode === 429 || statusCode >= 500)
     throw new DstackError('NOT_READY', `the guest agent answered the request for an SVID with status ${statusCode}`);
+  if (awaited !== undefined) throw new AgentAwaited('UNREACHABLE', explainFailure({ socketPath: awaited }, 'ENOENT'));
   throw new DstackError(
     'REFUSED',
     `this socket gives no SVIDs (status ${statusCode}): mutualTls needs the dstack.sock of dstack-node's guest agent, ` +
-      "and its KMS. Under upstream's agent, use getTlsKey and trust only the CA of the peer's application, as " +
-      "dstack-node's docs/guides/mutual-tls.md shows",
+      "and its KMS. Beside upstream's agent, add the service dstack-agent and mount its volume, as " +
+      "dstack-node's docs/guides/agent-container.md shows",
   );
 }
 

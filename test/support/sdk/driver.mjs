@@ -4,9 +4,9 @@ import { json } from 'node:stream/consumers';
 import { DstackClient, DstackClientV1, DstackError } from '@dstack/sdk';
 
 /** @param {import('./three-sdks.js').SdkCall} request */
-async function make({ socket, call, arguments: given }) {
+async function make({ socket, call, arguments: given, timeoutMs = 30_000 }) {
   if (call === 'replayRtmrs') return (await new DstackClient(socket).getQuote(String(given[0]))).replayRtmrs();
-  const client = call.startsWith('v1.') ? new DstackClientV1(socket) : new DstackClient(socket);
+  const client = call.startsWith('v1.') ? new DstackClientV1(socket) : new DstackClient(socket, { timeoutMs });
   const texts = given.filter((each) => typeof each === 'string');
   const [rootEpoch, appEpoch] = given.filter((each) => typeof each === 'number');
   const epochs = rootEpoch === undefined ? {} : { rootEpoch, appEpoch };

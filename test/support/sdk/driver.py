@@ -20,10 +20,10 @@ IS_ASYNC = sys.argv[1] == "asyncio"
 Client, ClientV1 = (AsyncDstackClient, AsyncDstackClientV1) if IS_ASYNC else (DstackClient, DstackClientV1)
 
 
-def make(socket: str, call: str, arguments: list[Any]) -> Any:
+def make(socket: str, call: str, arguments: list[Any], timeout: float = 30) -> Any:
     if call == "replayRtmrs":
         return make(socket, "getQuote", arguments).replay_rtmrs()
-    client = ClientV1(socket) if call.startswith("v1.") else Client(socket)
+    client = ClientV1(socket) if call.startswith("v1.") else Client(socket, timeout=timeout)
     method = re.sub("[A-Z]", lambda letter: f"_{letter[0].lower()}", call.replace("v1.", ""))
     numbers = [each for each in arguments if isinstance(each, int)]
     epochs = {"root_epoch": numbers[0], "app_epoch": numbers[1]} if numbers else {}
@@ -33,7 +33,7 @@ def make(socket: str, call: str, arguments: list[Any]) -> Any:
 
 def outcome(request: dict[str, Any]) -> dict[str, object]:
     try:
-        result = make(**request)
+        result = make(request["socket"], request["call"], request["arguments"], request.get("timeoutMs", 30_000) / 1000)
     except DstackError as raised:
         # An error must keep its fields on the way out of a pool of processes.
         error = copy.copy(pickle.loads(pickle.dumps(raised)))

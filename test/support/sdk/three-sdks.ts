@@ -9,7 +9,10 @@ export const SDKS = ['TypeScript', 'Python', 'Python with asyncio', 'Rust'] as c
 export type Sdk = (typeof SDKS)[number];
 
 export interface SdkCall {
+  /** Empty for the SDK's default. */
   readonly socket: string;
+  /** Only for `DstackClient`. */
+  readonly timeoutMs?: number;
   /** A method under its TypeScript name, such as `getKey`, or `v1.getKey` for the v1 client. Rust has no `replayRtmrs`. */
   readonly call: string;
   /** Texts, and then the root epoch and the app epoch for a key of named epochs. Data is sent as UTF-8. */
@@ -27,13 +30,17 @@ export interface SdkOutcome {
 const ROOT = join(import.meta.dirname, '../../..');
 const run = promisify(execFile);
 
-/** Makes the calls in turn, in one new process. The first use of Rust compiles its driver, so allow it three minutes. */
+/**
+ * Makes the calls in turn, in one new process. The first use of Rust compiles its driver, so allow it three minutes.
+ * @param wrapper a command that starts the driver
+ */
 export async function callSdk(
   context: TestContext,
   sdk: Sdk,
   calls: readonly SdkCall[],
+  wrapper: readonly string[] = [],
 ): Promise<{ outcomes: SdkOutcome[]; stderr: string }> {
-  const [program, ...words] = await driver(context, sdk);
+  const [program = '', ...words] = [...wrapper, ...(await driver(context, sdk))];
   const running = run(program, words, { env: { ...process.env, PYTHONPATH: join(ROOT, 'sdk/python') } });
   running.child.stdin?.end(JSON.stringify(calls));
   const { stdout, stderr } = await running;

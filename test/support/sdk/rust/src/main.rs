@@ -14,7 +14,8 @@ fn main() -> Result<(), serde_json::Error> {
 
 fn make(request: &Value) -> Result<String, Error> {
     let socket = request["socket"].as_str().expect("a socket");
-    let (client, v1) = (DstackClient::at(socket)?, DstackClientV1::at(socket)?);
+    let timeout = std::time::Duration::from_millis(request["timeoutMs"].as_u64().unwrap_or(30_000));
+    let (client, v1) = (DstackClient::at(socket)?.with_timeout(timeout), DstackClientV1::at(socket)?);
     let arguments = request["arguments"].as_array().expect("arguments");
     let text = |at: usize| arguments[at].as_str().expect("a text");
     let bytes = |at: usize| text(at).as_bytes();
