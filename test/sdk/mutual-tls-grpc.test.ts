@@ -1,6 +1,6 @@
 import { EventEmitter, once } from 'node:events';
 import { setTimeout as delay } from 'node:timers/promises';
-import type { Server as TlsServer, TLSSocket } from 'node:tls';
+import { createServer as createTlsServer, type Server as TlsServer, type TLSSocket } from 'node:tls';
 import { promisify } from 'node:util';
 import * as grpc from '@grpc/grpc-js';
 import { afterEach, describe, expect, it, vi } from 'vitest';
@@ -225,4 +225,22 @@ describe('@grpc/grpc-js', () => {
     expect(() => tls.grpcCredentials(grpc, [undefined])).toThrow('peers[0] is missing');
     expect(() => tls.grpcListener(grpc, new grpc.Server(), [])).toThrow('at least one');
   });
+});
+
+it("peerOfCall and peerOf give the caller's version", async () => {
+  const composeHash = 'd4'.repeat(32);
+  const [payments, orders] = [await application(PAYMENTS), await application(ORDERS, { composeHash })];
+  const seen: unknown[] = [];
+  const { port } = await serve(payments.tls, [ORDERS], async (call) => seen.push(payments.tls.peerOfCall(call)));
+  await caller(port, orders.tls.grpcCredentials(grpc, [PAYMENTS]))();
+  expect(seen).toEqual([{ app_id: ORDERS, spiffe_id: orders.tls.spiffe_id, compose_hash: composeHash }]);
+
+  const server = orders.tls.secure(createTlsServer(), [PAYMENTS]);
+  const accepted = once(server, 'secureConnection');
+  const socket = payments.tls.connect({ host: '127.0.0.1', port: await listen(server) }, [ORDERS]);
+  const [[served]] = await Promise.all([accepted, once(socket, 'secureConnect')]);
+  // The certificate of `payments` names no Compose file.
+  expect([payments.tls.peerOf(socket).compose_hash, orders.tls.peerOf(served).compose_hash]).toEqual([composeHash, '']);
+  // Node crashes if the cleanup destroys a TCP socket and then its TLS socket within the callback of the handshake.
+  await once(socket.destroy(), 'close');
 });

@@ -4,7 +4,10 @@ import { Agent, createServer } from 'node:https';
 import type { AddressInfo } from 'node:net';
 import type { TLSSocket } from 'node:tls';
 import { inspect } from 'node:util';
+import knex from 'knex';
 import pg from 'pg';
+import { Sequelize } from 'sequelize';
+import * as undici from 'undici';
 import { afterEach, describe, expect, it, onTestFinished, type TestContext, vi } from 'vitest';
 import type { PostgresServer } from '../../bench/postgres-server.js';
 import type { MutualTls, Pem } from '../../sdk/typescript/src/index.js';
@@ -72,6 +75,71 @@ describe('pg with connectOptions', () => {
   });
 });
 
+type Ssl = ReturnType<MutualTls['connectOptions']>;
+const SERIAL = 'SELECT client_serial FROM pg_stat_ssl WHERE pid = pg_backend_pid()';
+
+/** Each gives the rows of SERIAL, on a new connection for every call. */
+const COPYING: Record<string, (port: number, ssl: Ssl) => () => Promise<unknown>> = {
+  Sequelize(port, ssl) {
+    const place = { host: '127.0.0.1', port, username: 'postgres', database: 'policy' };
+    const client = new Sequelize({
+      dialect: 'postgres',
+      ...place,
+      dialectOptions: { ssl },
+      pool: { maxUses: 1 },
+      logging: false,
+    });
+    onTestFinished(() => client.close());
+    return async () => (await client.query(SERIAL))[0];
+  },
+  Knex(port, ssl) {
+    const connection = { host: '127.0.0.1', port, user: 'postgres', database: 'policy', ssl };
+    const client = knex({ client: 'pg', connection, log: { warn() {} } });
+    onTestFinished(() => client.destroy());
+    return async () => {
+      const { rows } = await client.raw(SERIAL);
+      await client.destroy();
+      client.initialize();
+      return rows;
+    };
+  },
+};
+
+describe('a library that copies connectOptions', () => {
+  it.for(Object.keys(COPYING))("%s works past a certificate's end, and refuses a wrong peer", async (name, context) => {
+    vi.useFakeTimers({ toFake: ['Date'] });
+    const [payments, orders] = [await application(PAYMENTS), await application(ORDERS)];
+    const { port } = await database(context, payments.tls);
+    const [query, queryStranger] = [PAYMENTS, STRANGER].map((peer) =>
+      COPYING[name]?.(port, orders.tls.connectOptions([peer])),
+    );
+    const rows = () => [{ client_serial: String(BigInt(`0x${serialOf(orders)}`)) }];
+    expect(await query?.()).toEqual(rows());
+    await renew(orders, { lifetime: 60 });
+    expect(await query?.()).toEqual(rows());
+    vi.advanceTimersByTime(61_000);
+    await renew(orders);
+    expect(await query?.()).toEqual(rows());
+    await expect(queryStranger?.()).rejects.toThrow('is not among the peers');
+  });
+
+  it("undici works past a certificate's end, and refuses a wrong peer", async () => {
+    vi.useFakeTimers({ toFake: ['Date'] });
+    const [payments, orders] = [await application(PAYMENTS), await application(ORDERS, { lifetime: 60 })];
+    const { port } = await serve(HTTPS, payments.tls, [ORDERS]);
+    const [call, callStranger] = [PAYMENTS, STRANGER].map((peer) => {
+      const dispatcher = new undici.Agent({ connect: orders.tls.connectOptions([peer]), pipelining: 0 });
+      onTestFinished(() => dispatcher.destroy());
+      return async () => (await undici.request(`https://127.0.0.1:${port}`, { dispatcher })).body.text();
+    });
+    expect(await call?.()).toBe(ORDERS);
+    vi.advanceTimersByTime(61_000);
+    await renew(orders);
+    expect(await call?.()).toBe(ORDERS);
+    await expect(callStranger?.()).rejects.toMatchObject({ code: 'PEER_REFUSED' });
+  });
+});
+
 describe('connectOptions', () => {
   it.each([true, false])('check each peer anew in a shared agent with keepAlive %s', async (keepAlive) => {
     const [payments, orders] = [await application(PAYMENTS), await application(ORDERS)];
@@ -94,7 +162,11 @@ describe('connectOptions', () => {
     const twice = async (agent: Agent) => [await get(port, { agent }), await get(port, { agent })];
     const options = orders.tls.connectOptions([PAYMENTS]);
     expect(await twice(new Agent(options))).toEqual(['resumed: false', 'resumed: false']);
-    const { session: _, ...resuming } = options as typeof options & { session: undefined };
+    const dispatcher = new undici.Agent({ connect: options, pipelining: 0 });
+    const byUndici = async () => (await undici.request(`https://127.0.0.1:${port}`, { dispatcher })).body.text();
+    expect([await byUndici(), await byUndici()]).toEqual(['resumed: false', 'resumed: false']);
+    const { session: _, ...others } = options as typeof options & { session: undefined };
+    const resuming = { ...others, maxCachedSessions: 1 };
     expect(await twice(new Agent(resuming))).toEqual(['resumed: false', 'resumed: true']);
   });
 

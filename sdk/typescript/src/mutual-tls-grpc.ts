@@ -3,7 +3,7 @@ import type { Socket } from 'node:net';
 import { createServer, type Server, type TLSSocket } from 'node:tls';
 import type { Connect } from './mutual-tls-client.js';
 import type { Peer } from './mutual-tls-types.js';
-import { refusal } from './peer-check.js';
+import { publicPeer, refusal } from './peer-check.js';
 import { connectionOf } from './peer-connections.js';
 import { watchGrpcCalls } from './slow-readers.js';
 import { sessionOn } from './socket-internals.js';
@@ -129,7 +129,7 @@ function traceCertificates(socket: TLSSocket): void {
 
 export function peerOfCall(call: object): Peer {
   const peer = connectionOf(sockets.get(Object(call).getAuthContext?.().sslPeerCertificate))?.peer;
-  if (peer !== undefined) return { app_id: peer.appId, spiffe_id: peer.spiffeId };
+  if (peer !== undefined) return publicPeer(peer);
   throw refusal('this call has no checked peer: pass a call that came through grpcListener, while it is open');
 }
 

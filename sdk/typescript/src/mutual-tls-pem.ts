@@ -1,6 +1,6 @@
 // For libraries and programs that make their TLS connections themselves.
 import { createHash } from 'node:crypto';
-import { createSecureContext } from 'node:tls';
+import { createSecureContext, type SecureContext } from 'node:tls';
 import { inspect } from 'node:util';
 import type { ForLibraries, Pem } from './mutual-tls-types.js';
 import { checkPeer, type Peers } from './peer-check.js';
@@ -9,13 +9,25 @@ import type { Svid } from './svid.js';
 
 type ConnectOptions = ReturnType<ForLibraries['connectOptions']>;
 
-export function connectOptions(peers: Peers, source: SvidSource): ConnectOptions {
-  let context = source.svid?.context ?? createSecureContext({ ca: [] });
-  const options = {
+/**
+ * Node reads `context` for each connection. Libraries copy their options, some of them deeply. So the getter is on the
+ * prototype, which a copy shares, and the object has no field that would lead a copy to the native context.
+ */
+function renewingContext(source: SvidSource): SecureContext {
+  let last = source.svid?.context ?? createSecureContext({ ca: [] });
+  class RenewingContext {
     // pg would not catch an error from here. With the last context, the handshake gets as far as the check, which says why.
-    get secureContext() {
-      return (context = source.svid?.context ?? context);
-    },
+    get context(): unknown {
+      last = source.svid?.context ?? last;
+      return last.context;
+    }
+  }
+  return new RenewingContext();
+}
+
+export function connectOptions(peers: Peers, source: SvidSource): ConnectOptions {
+  const options = {
+    secureContext: renewingContext(source),
     // Without it, NODE_TLS_REJECT_UNAUTHORIZED=0 would let a refused server pass.
     rejectUnauthorized: true as const,
     checkServerIdentity(_host: string, { raw }: { readonly raw: Uint8Array }): Error | undefined {
@@ -26,7 +38,9 @@ export function connectOptions(peers: Peers, source: SvidSource): ConnectOptions
     },
     // An https.Agent would resume a session, whose server Node does not check.
     session: undefined,
-    // It would also reuse a connection that was checked for other peers, unless this value differs.
+    // So would undici, which overrides `session`.
+    maxCachedSessions: 0,
+    // An https.Agent would also reuse a connection that was checked for other peers, unless this value differs.
     sessionIdContext: createHash('sha256')
       .update([...peers].join())
       .digest('base64')

@@ -9,6 +9,8 @@ export interface Peer {
   /** Lower-case hex. */
   readonly app_id: string;
   readonly spiffe_id: string;
+  /** Its version, in lower-case hex, as the KMS verified it for this certificate. Empty for a machine without a Compose file. */
+  readonly compose_hash: string;
 }
 
 /** The certificate of this application. `console.log` and `JSON.stringify` of this object hide the key. */
@@ -48,7 +50,7 @@ export interface ForLibraries {
 
   /**
    * Options for a library that calls `tls.connect` itself, such as `ssl` of `pg`. They check the server's application, and
-   * have the newest certificate whenever they are read, so pass the object and no copy. The SDK does not end such connections.
+   * give each connection the newest certificate, also from a copy. The SDK does not end such connections.
    */
   connectOptions(peers: Peers): {
     readonly secureContext: TlsSecureContext;

@@ -7,13 +7,13 @@ import { secureServer } from './mutual-tls-server.js';
 import type { ForLibraries, Peer, Peers } from './mutual-tls-types.js';
 import type { HttpsAgent, TlsConnectOptions, TlsServer, TlsSocket } from './node-types.js';
 import { checkTimeout, readOptions } from './options.js';
-import { readPeers } from './peer-check.js';
+import { checkRuntime, publicPeer, readPeers } from './peer-check.js';
 import { connectionOf, PeerConnections } from './peer-connections.js';
 import { SvidSource } from './svid-source.js';
 import { workloadEndpoint } from './workload-api.js';
 
 export interface MutualTlsOptions {
-  /** The agent's socket. Default: that of `SPIFFE_ENDPOINT_SOCKET`, else that of `DstackClient`. */
+  /** The agent's socket. Default: that of `SPIFFE_ENDPOINT_SOCKET`, else that of `DstackClient`, but a volume's socket comes first. */
   readonly endpoint?: string | undefined;
   /** Milliseconds to wait for the first certificate. Default: 30000. */
   readonly timeoutMs?: number | undefined;
@@ -76,7 +76,7 @@ const SHUTDOWN_MS = 10_000;
  */
 export async function mutualTls(options: MutualTlsOptions = {}): Promise<MutualTls> {
   const { endpoint, timeoutMs = TIMEOUT_MS, onError = warn } = readMutualTlsOptions(options);
-  checkRuntime();
+  checkRuntime('mutualTls');
   const connections = new PeerConnections();
   let spiffeId = '';
   const source: SvidSource = new SvidSource(endpoint, {
@@ -140,23 +140,13 @@ function readMutualTlsOptions(given: MutualTlsOptions): MutualTlsOptions {
   return { endpoint: chosen, timeoutMs: timeoutMs ?? undefined, onError: onError ?? undefined };
 }
 
-/** Other runtimes imitate `node:tls`, and may ignore an option or an event on which the peer check depends. */
-function checkRuntime(): void {
-  const other = ['bun', 'deno', 'workerd'].find((name) => name in process.versions);
-  if (other === undefined) return;
-  throw new DstackError(
-    'UNSUPPORTED_RUNTIME',
-    `mutualTls does not run on ${other}, because its peer check depends on the TLS of Node.js: run this service with node`,
-  );
-}
-
 function warn({ message }: DstackError): void {
   process.emitWarning(message, { code: 'DSTACK_SVID_NOT_RENEWED' });
 }
 
 function peerOf(socket: object): Peer {
   const peer = connectionOf(socket)?.peer;
-  if (peer !== undefined) return { app_id: peer.appId, spiffe_id: peer.spiffeId };
+  if (peer !== undefined) return publicPeer(peer);
   throw new DstackError(
     'PEER_REFUSED',
     'this socket has no checked peer: pass request.socket of a server from secure, while the request is open',

@@ -1,5 +1,6 @@
 import { X509Certificate } from 'node:crypto';
 import { DstackError } from './dstack-error.js';
+import type { Peer } from './mutual-tls-types.js';
 import { type Identity, identityIn, type Svid } from './svid.js';
 
 /** Application ids in lower-case hex, at least one. */
@@ -44,12 +45,26 @@ export function checkPeer(der: Uint8Array | undefined, peers: Peers, own: Svid):
   return { ...peer, authority };
 }
 
+export function publicPeer({ appId, spiffeId, composeHash }: Identity): Peer {
+  return { app_id: appId, spiffe_id: spiffeId, compose_hash: composeHash };
+}
+
 /** Given DER, Node first looks for PEM inside it, and would read a certificate that the peer has only quoted. */
 function asPem(der: Uint8Array): string {
   const lines = Buffer.from(der)
     .toString('base64')
     .replace(/.{64}(?!$)/g, '$&\n');
   return `-----BEGIN CERTIFICATE-----\n${lines}\n-----END CERTIFICATE-----\n`;
+}
+
+/** Other runtimes imitate `node:tls`, and may ignore an option or an event on which the peer check depends. */
+export function checkRuntime(call: string): void {
+  const other = ['bun', 'deno', 'workerd'].find((name) => name in process.versions);
+  if (other === undefined) return;
+  throw new DstackError(
+    'UNSUPPORTED_RUNTIME',
+    `${call} does not run on ${other}, because its peer check depends on the TLS of Node.js: run this service with node`,
+  );
 }
 
 export const refusal = (message: string): DstackError => new DstackError('PEER_REFUSED', message);

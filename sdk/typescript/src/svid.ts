@@ -11,6 +11,8 @@ export interface Identity {
   readonly spiffeId: string;
   readonly trustDomain: string;
   readonly appId: string;
+  /** Empty for a machine without a Compose file. */
+  readonly composeHash: string;
   /** Unix milliseconds. */
   readonly notBefore: number;
   readonly notAfter: number;
@@ -31,7 +33,9 @@ export function identityIn(certificate: X509Certificate): Identity | null {
   const [spiffeId, trustDomain, appId] = APPLICATION.exec(uris[0]?.slice('URI:'.length) ?? '') ?? [];
   if (uris.length !== 1 || certificate.ca || !spiffeId || !trustDomain || !appId) return null;
   const [notBefore, notAfter] = [Date.parse(certificate.validFrom), Date.parse(certificate.validTo)];
-  return notBefore < notAfter ? { spiffeId, trustDomain, appId, notBefore, notAfter } : null;
+  // Node gives each part of the subject a line, and escapes line breaks in a value.
+  const composeHash = /^OU=([0-9a-f]{64})$/m.exec(certificate.subject)?.[1] ?? '';
+  return notBefore < notAfter ? { spiffeId, trustDomain, appId, composeHash, notBefore, notAfter } : null;
 }
 
 /**

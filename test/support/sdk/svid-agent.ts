@@ -25,6 +25,7 @@ export interface SvidWanted {
   readonly lifetime?: number;
   readonly spiffeId?: string;
   readonly dnsNames?: readonly string[];
+  readonly composeHash?: string;
 }
 
 export interface TestSvid {
@@ -40,7 +41,7 @@ export function newSvid(appId: string, wanted: SvidWanted = {}): TestSvid {
   const { spki, pkcs8 } = randomP256Key(randomBytes);
   // The start is early enough for OpenSSL, whose clock a test does not move.
   const validity = { notBefore: 1_700_000_000, notAfter: Math.floor(Date.now() / 1000) + lifetime };
-  const names = { spiffeId, dnsNames, appId, composeHash: '' };
+  const names = { spiffeId, dnsNames, appId, composeHash: wanted.composeHash ?? '' };
   const leaf = new X509Certificate(
     certificatePem(svidCertificate({ ...names, spki, serial: serialNumber(spki), validity }, ca)),
   );
