@@ -1,18 +1,11 @@
 // Turns a response of node:https into one of fetch.
 import type { IncomingMessage } from 'node:http';
-import { pipeline, type Readable, type Transform } from 'node:stream';
-import { createBrotliDecompress, createGunzip, createInflate } from 'node:zlib';
+import type { Readable } from 'node:stream';
+import { decoded } from './content-encoding.js';
 
 /** So much is read before anybody asks, so that a short body that nobody reads does not hold its connection. */
 const READ_AHEAD_BYTES = 65_536;
-const MAX_ENCODINGS = 5;
 const WITHOUT_BODY = new Set([204, 205, 304]);
-const DECODERS = new Map<string, () => Transform>([
-  ['gzip', createGunzip],
-  ['x-gzip', createGunzip],
-  ['deflate', createInflate],
-  ['br', createBrotliDecompress],
-]);
 
 interface Asked {
   readonly url: URL;
@@ -37,16 +30,6 @@ export function responseOf(incoming: IncomingMessage, { url, method, redirected,
     incoming.destroy();
     throw error;
   }
-}
-
-/** As in fetch, a body with an unknown encoding stays as it is. */
-function decoded(incoming: IncomingMessage): Readable {
-  const names = incoming.headers['content-encoding']?.toLowerCase().split(',') ?? [];
-  if (names.length > MAX_ENCODINGS) throw new Error(`the response has over ${MAX_ENCODINGS} encodings`);
-  const decoders = names.flatMap((name) => DECODERS.get(name.trim()) ?? []);
-  if (decoders.length < names.length) return incoming;
-  // A failure destroys the last stream too, whose reader hears it.
-  return decoders.reduceRight<Readable>((encoded, decoder) => pipeline(encoded, decoder(), () => {}), incoming);
 }
 
 function webStream(body: Readable, signal: AbortSignal): ReadableStream<Uint8Array> {
