@@ -7,11 +7,11 @@ import { reachedFiles } from './reached-files.mjs';
 
 const dist = join(root, 'dist');
 const { exports } = JSON.parse(readFileSync(join(root, 'package.json'), 'utf8'));
-const exported = Object.values(exports).flatMap((target) => (typeof target === 'string' ? [] : Object.values(target)));
+const pathsIn = (target) => (typeof target === 'string' ? [target] : Object.values(target).flatMap(pathsIn));
 const generated = readdirSync(join(root, 'gen'), { recursive: true }).filter((name) => name.endsWith('.ts'));
 
 const files = reachedFiles(dist, [
-  ...exported
+  ...pathsIn(exports)
     .filter((path) => path.startsWith('./dist/') && !path.includes('*'))
     .map((path) => path.replace('./dist/', '')),
   ...generated.flatMap((name) => ['js', 'd.ts'].map((extension) => join('gen', name.replace(/ts$/, extension)))),

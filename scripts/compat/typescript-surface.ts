@@ -3,7 +3,7 @@ import { parseAst } from 'rolldown/parseAst';
 import type { Checkout, Untyped } from './checkout.ts';
 
 const ENTRIES = {
-  'dstack-node/verify': 'dist/src/attestation/index.d.ts',
+  'dstack-node/verify': 'dist/src/verifier/library.d.ts',
   'dstack-node/client': 'dist/src/client/index.d.ts',
   '@dstack/sdk': 'dist/sdk/typescript/src/index.d.ts',
 };

@@ -1,11 +1,10 @@
-// `dstack-node/verify` in Node. Only `verifyUrl` differs from browsers: here it can see the server's certificate.
+// `dstack-node/verify` in Node. Unlike a browser it can see a server's certificate, and so verify a connection.
 import type { EvidenceVerdict, Expected, Input, UrlOptions } from '../attestation/index.js';
 import { verifyUrlWith } from '../attestation/library/url-request.js';
-import { ANSWER_MS, type UrlResponse } from '../attestation/verdict/judge-url.js';
-import { messageChain } from '../lib/errors/base.js';
-import { VerifyInputError } from '../lib/errors/verify-input-error.js';
+import { getEvidence } from './get-evidence.js';
 
 export * from '../attestation/index.js';
+export { createVerifiedFetch, type VerifiedFetchOptions } from './verified-fetch.js';
 
 /**
  * Sends a new challenge to an application's `/attestation`, and returns only if its evidence is accepted. The server's
@@ -18,13 +17,5 @@ export function verifyUrl(
   expect: Expected | Input,
   options: UrlOptions = {},
 ): Promise<EvidenceVerdict> {
-  return verifyUrlWith(get, url, expect, options);
-}
-
-async function get(url: URL, maxBytes: number): Promise<UrlResponse> {
-  const { requestUnverified } = await import('../http/client/unpooled.js');
-  const request = { body: null, headers: {}, maxBytes, signal: AbortSignal.timeout(ANSWER_MS) };
-  return requestUnverified(url, request).catch((cause: unknown) => {
-    throw new VerifyInputError('UNAVAILABLE', `${url.origin} gives no answer: ${messageChain(cause)}`, { cause });
-  });
+  return verifyUrlWith(getEvidence, url, expect, options);
 }

@@ -56,7 +56,7 @@ beforeAll(async () => {
 afterAll(() => rm(folder, { recursive: true, force: true }));
 
 /**
- * Starts a simulated machine, and writes the files that the first two examples read.
+ * Starts a simulated machine, and writes the files that the first three examples read.
  * @returns a function that points an example at that machine and its vendor
  */
 async function startApplication(): Promise<(code: string) => string> {
@@ -77,9 +77,9 @@ async function startApplication(): Promise<(code: string) => string> {
     sources: library.recordedSources(await readFile('collateral.json'))`;
   return (code) =>
     `import * as library from 'dstack-node/verify';\n${code}`
-      .replace('https://app.example.com', url)
+      .replaceAll('https://app.example.com', url)
       .replace("'challenge.bin'", "'sent.bin'")
-      .replace("await readFile('expect.json'));\nconsole", `await readFile('expect.json'), { ${simulated} });\nconsole`)
+      .replace("await readFile('expect.json'));\ncons", `await readFile('expect.json'), { ${simulated} });\ncons`)
       .replace('at: new Date(),', `$& ${simulated},`);
 }
 
@@ -102,18 +102,25 @@ test('the first example of the page gives the TLS key of an application, and thr
   await expect(output(code)).rejects.toThrow('COMPOSE_HASH_MISMATCH');
 }, 60_000);
 
-test('the second one judges a saved response, and prints its rows', async () => {
-  const [first, ...rows] = (await output((await startApplication())(examples[1] ?? ''))).split('\n');
+test('the second one calls the application, and sends nothing to another', async () => {
+  const code = (await startApplication())(examples[1] ?? '').replace('/orders', '/prpc/Version');
+  expect(await output(code)).toMatch(/^200 \{"version"/);
+  await writeFile(join(folder, 'expect.json'), JSON.stringify({ version: 1, composeHashes: ['00'.repeat(32)] }));
+  await expect(output(code)).rejects.toThrow('COMPOSE_HASH_MISMATCH');
+}, 60_000);
+
+test('the third one judges a saved response, and prints its rows', async () => {
+  const [first, ...rows] = (await output((await startApplication())(examples[2] ?? ''))).split('\n');
   expect(first).toBe('true SIMULATED, application and operating system as expected, connection not checked');
   expect(rows).toContain('passed challenge the evidence was made for this question');
 }, 60_000);
 
-test('the third one judges a GPU, and throws while collateral is missing', async () => {
-  await expect(example(2, sampleGpu.at)).rejects.toThrow('3 of the answers that NVIDIA publishes');
+test('the fourth one judges a GPU, and throws while collateral is missing', async () => {
+  await expect(example(3, sampleGpu.at)).rejects.toThrow('3 of the answers that NVIDIA publishes');
 });
 
-test('the fourth one judges a machine with its GPUs', async () => {
-  expect(await example(3, NOW)).toBe('GH100 on expected-code\n'.repeat(2));
+test('the fifth one judges a machine with its GPUs', async () => {
+  expect(await example(4, NOW)).toBe('GH100 on expected-code\n'.repeat(2));
 });
 
 test('it needs no native code, child process, thread, file or socket', async () => {
@@ -146,7 +153,8 @@ test.each([
 ])('its types resolve with module %s and moduleResolution %s, without types of Node', async (module, resolution) => {
   await writeFile(
     join(folder, 'consumer.mts'),
-    `import { type EvidenceVerdict, judgeEvidence, publicServices, recordedSources, VerificationError } from 'dstack-node/verify';
+    `import { createVerifiedFetch, type EvidenceVerdict, judgeEvidence, publicServices, recordedSources, VerificationError } from 'dstack-node/verify';
+    export const fetchSite: typeof fetch = createVerifiedFetch('https://app.example.com', '{}');
     export async function appOf(evidence: Uint8Array, collateral: string): Promise<string | null> {
       const sources = collateral === '' ? publicServices(fetch) : recordedSources(collateral);
       const verdict: EvidenceVerdict = await judgeEvidence(evidence, { at: new Date(), sources });

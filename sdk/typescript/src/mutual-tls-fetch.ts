@@ -24,8 +24,8 @@ interface Hop {
   readonly body: Uint8Array | ReadableStream<Uint8Array> | null;
 }
 
-/** Every request goes through `agent`, also after a redirect. */
-export function fetchThrough(agent: Agent): typeof fetch {
+/** @param agentFor gives the agent for each request, also after a redirect, or throws to refuse that request */
+export function fetchThrough(agentFor: (url: URL) => Agent): typeof fetch {
   return async (input, init) => {
     const request = new Request(input, init);
     if (request.integrity !== '') throw new TypeError('this fetch does not check integrity: hash the body yourself');
@@ -34,7 +34,7 @@ export function fetchThrough(agent: Agent): typeof fetch {
     try {
       let hop = await firstHop(request);
       for (let redirects = 0; ; redirects++) {
-        const incoming = await send(agent, hop, abortable);
+        const incoming = await send(agentFor(hop.url), hop, abortable);
         const { statusCode = 0, headers } = incoming;
         if (!REDIRECTS.has(statusCode) || headers.location === undefined || request.redirect === 'manual')
           return responseOf(incoming, { ...hop, redirected: redirects > 0, signal: abortable.signal });

@@ -12,6 +12,10 @@ import type { SvidSource } from './svid-source.js';
 
 export function forLibraries(source: SvidSource, connections: PeerConnections): ForLibraries {
   const fetches = new Map<string, Fetch>();
+  function fetchOf(peers: ReadonlySet<string>): Fetch {
+    const { agent } = clientOptions(connector(peers, source, connections));
+    return fetchThrough(() => agent);
+  }
   return {
     grpcCredentials<Credentials>(grpc: object, given: Peers) {
       const peers = readPeers('grpcCredentials(grpc, peers)', given);
@@ -27,7 +31,7 @@ export function forLibraries(source: SvidSource, connections: PeerConnections): 
     createFetch(given) {
       const peers = readPeers('createFetch(peers)', given);
       const name = [...peers].join();
-      const fetch = fetches.get(name) ?? fetchThrough(clientOptions(connector(peers, source, connections)).agent);
+      const fetch = fetches.get(name) ?? fetchOf(peers);
       fetches.set(name, fetch);
       return fetch;
     },

@@ -10,13 +10,30 @@ import { assertRecord, kindOf, usage } from './arguments.js';
 import { ifAccepted } from './judge-evidence.js';
 import { checkedExpected, checkedOptions, OPTIONS } from './judge-options.js';
 
-/** `verifyUrl` for any runtime. @param get for the application, unless the caller gives a `fetch`; null for `fetch` */
+/** @param get for the application, unless the caller gave a `fetch`; null for `fetch` */
+export type UrlVerifier = (get: Get | null) => Promise<EvidenceVerdict>;
+
+/** `verifyUrl` for any runtime. */
 export async function verifyUrlWith(
   get: Get | null,
   url: string | URL,
   expect: Expected | Input,
   given: UrlOptions,
 ): Promise<EvidenceVerdict> {
+  return urlVerifier(url, expect, given)(get);
+}
+
+/**
+ * Reads the arguments of `verifyUrl` once, for any number of verifications.
+ * @param demands further expected values
+ * @throws VerifyInputError USAGE, INPUT_UNREADABLE
+ */
+export function urlVerifier(
+  url: string | URL,
+  expect: Expected | Input,
+  given: UrlOptions,
+  demands: Expected = {},
+): UrlVerifier {
   if (typeof url !== 'string' && Object.prototype.toString.call(url) !== '[object URL]')
     throw usage(`the URL must be a text, but is ${kindOf(url)}`);
   const isFile = typeof expect === 'string' || isBytes(expect);
@@ -25,16 +42,14 @@ export async function verifyUrlWith(
   if (composeHash === null && osImageHash === null)
     throw usage('the expected values name no code: they need the compose hash, or the image of a Nitro Enclave');
   assertRecord(given as unknown, 'the options');
-  if ('expected' in given) throw usage('the expected values are the second argument of verifyUrl, not an option');
+  if ('expected' in given) throw usage('the expected values are the second argument, and not an option');
   const { fetch = globalThis.fetch, at, ...others } = withInherited(given, ['fetch', 'at', ...OPTIONS.demanding]);
   if (typeof fetch !== 'function') throw usage(`fetch must be a function, but is ${kindOf(fetch)}`);
-  const options = checkedOptions({ ...others, at: at ?? new Date(), expected });
-  const ask = get === null || given.fetch !== undefined ? getWith(fetch) : get;
-  const { verdict } = await judgeUrl(
-    String(url),
-    ask,
-    { sources: publicServices(fetch), ...options },
-    at === undefined,
-  );
-  return ifAccepted(verdict);
+  const options = checkedOptions({ ...others, at: at ?? new Date(), expected: { ...expected, ...demands } });
+  const [address, hasFetch] = [String(url), given.fetch !== undefined];
+  return async (get) => {
+    const ask = get === null || hasFetch ? getWith(fetch) : get;
+    const { verdict } = await judgeUrl(address, ask, { sources: publicServices(fetch), ...options }, at === undefined);
+    return ifAccepted(verdict);
+  };
 }

@@ -31,6 +31,8 @@ export interface UnpooledResponse {
   readonly replica?: string;
 }
 
+type ResponseWithCertificate = UnpooledResponse & { readonly certificate: Uint8Array | null };
+
 /**
  * One request on the given connection, which the caller closes.
  * @throws BodyTooLarge, errors of the connection
@@ -95,8 +97,21 @@ export async function requestUnverified(
   url: URL,
   request: UnpooledRequest,
   socketPath: string | null = null,
-): Promise<UnpooledResponse & { readonly certificate: Uint8Array | null }> {
-  const socket = await connect(url, socketPath, request.signal);
+): Promise<ResponseWithCertificate> {
+  return lastRequestOver(await connectUnverified(url, request.signal, socketPath), url, request);
+}
+
+/** A new connection, which resumes no TLS session. The caller judges the server's certificate. */
+export function connectUnverified(url: URL, signal: AbortSignal, socketPath: string | null = null): Promise<Socket> {
+  return connect(url, socketPath, signal);
+}
+
+/** One request on the given connection, which is then closed. @throws as `requestOver` */
+export async function lastRequestOver(
+  socket: Socket,
+  url: URL,
+  request: UnpooledRequest,
+): Promise<ResponseWithCertificate> {
   const certificate = socket instanceof TLSSocket ? Uint8Array.from(socket.getPeerCertificate().raw ?? []) : null;
   try {
     return { ...(await requestOver(socket, url, request)), certificate };
