@@ -1,8 +1,10 @@
 // createVerifiedFetch, over real TLS connections and with a real agent's evidence.
 import { createHash } from 'node:crypto';
 import { readFileSync } from 'node:fs';
+import { createServer as createPlainServer } from 'node:http';
 import { createServer } from 'node:https';
-import { connect, createServer as createTcpServer, type Socket } from 'node:net';
+import { connect, createServer as createTcpServer } from 'node:net';
+import type { Duplex } from 'node:stream';
 import { text } from 'node:stream/consumers';
 import type { Server } from 'node:tls';
 import { afterEach, expect, it, vi } from 'vitest';
@@ -51,6 +53,12 @@ async function startSite(machine: VerifiableMachine, identity: Identity, named =
     },
   };
   return site;
+}
+
+function forward(socket: Duplex, port: number): void {
+  const target = connect(port, '127.0.0.1');
+  for (const end of [socket, target]) end.on('error', () => undefined);
+  socket.pipe(target).pipe(socket);
 }
 
 function argumentsFor(machine: VerifiableMachine, changes: object = {}) {
@@ -132,11 +140,7 @@ it('verifies each instance behind a balancer that takes them in turn', async () 
   const machine = await startMachine('tdx');
   const sites = [await startSite(machine, OWN), await startSite(machine, RENEWED)];
   let turn = 0;
-  const balancer = createTcpServer((socket: Socket) => {
-    const instance = connect(Number(sites[turn++ % 2]?.port), '127.0.0.1');
-    for (const end of [socket, instance]) end.on('error', () => undefined);
-    socket.pipe(instance).pipe(socket);
-  });
+  const balancer = createTcpServer((socket) => forward(socket, Number(sites[turn++ % 2]?.port)));
   const url = `https://127.0.0.1:${await listen(balancer as Server)}`;
   const fetch = createVerifiedFetch(url, ...argumentsFor(machine));
   for (let count = 0; count < 4; count++) await (await fetch(`${url}/close`)).text();
@@ -144,6 +148,19 @@ it('verifies each instance behind a balancer that takes them in turn', async () 
     [1, 2],
     [1, 2],
   ]);
+});
+
+it('goes through the tunnel of HTTPS_PROXY', async () => {
+  const { site, fetch } = await start();
+  const targets: unknown[] = [];
+  const proxy = createPlainServer().on('connect', ({ url }, socket) => {
+    targets.push(url);
+    socket.write('HTTP/1.1 200 OK\r\n\r\n');
+    forward(socket, site.port);
+  });
+  vi.stubEnv('HTTPS_PROXY', `http://127.0.0.1:${await listen(proxy as unknown as Server)}`);
+  for (const path of ['/', '/again']) expect(await (await fetch(site.url + path, SECRET)).text()).toBe('secret');
+  expect(targets).toEqual([`127.0.0.1:${site.port}`, `127.0.0.1:${site.port}`]);
 });
 
 it('follows redirects within the origin, and contacts no other', async () => {

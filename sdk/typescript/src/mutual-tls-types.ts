@@ -9,8 +9,8 @@ export interface Peer {
   /** Lower-case hex. */
   readonly app_id: string;
   readonly spiffe_id: string;
-  /** Its version, in lower-case hex, as the KMS verified it for this certificate. Empty for a machine without a Compose file. */
-  readonly compose_hash: string;
+  /** Its version, in lower-case hex, as the KMS verified it for this certificate. Absent if the certificate names none. */
+  readonly compose_hash?: string;
 }
 
 /** The certificate of this application. `console.log` and `JSON.stringify` of this object hide the key. */

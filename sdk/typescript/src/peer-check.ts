@@ -46,7 +46,7 @@ export function checkPeer(der: Uint8Array | undefined, peers: Peers, own: Svid):
 }
 
 export function publicPeer({ appId, spiffeId, composeHash }: Identity): Peer {
-  return { app_id: appId, spiffe_id: spiffeId, compose_hash: composeHash };
+  return { app_id: appId, spiffe_id: spiffeId, ...(composeHash !== undefined && { compose_hash: composeHash }) };
 }
 
 /** Given DER, Node first looks for PEM inside it, and would read a certificate that the peer has only quoted. */

@@ -11,8 +11,7 @@ export interface Identity {
   readonly spiffeId: string;
   readonly trustDomain: string;
   readonly appId: string;
-  /** Empty for a machine without a Compose file. */
-  readonly composeHash: string;
+  readonly composeHash: string | undefined;
   /** Unix milliseconds. */
   readonly notBefore: number;
   readonly notAfter: number;
@@ -34,7 +33,7 @@ export function identityIn(certificate: X509Certificate): Identity | null {
   if (uris.length !== 1 || certificate.ca || !spiffeId || !trustDomain || !appId) return null;
   const [notBefore, notAfter] = [Date.parse(certificate.validFrom), Date.parse(certificate.validTo)];
   // Node gives each part of the subject a line, and escapes line breaks in a value.
-  const composeHash = /^OU=([0-9a-f]{64})$/m.exec(certificate.subject)?.[1] ?? '';
+  const composeHash = /^OU=([0-9a-f]{64})$/m.exec(certificate.subject)?.[1];
   return notBefore < notAfter ? { spiffeId, trustDomain, appId, composeHash, notBefore, notAfter } : null;
 }
 
