@@ -240,7 +240,10 @@ it("peerOfCall and peerOf give the caller's version", async () => {
   const socket = payments.tls.connect({ host: '127.0.0.1', port: await listen(server) }, [ORDERS]);
   const [[served]] = await Promise.all([accepted, once(socket, 'secureConnect')]);
   // The certificate of `payments` names no Compose file.
-  expect([payments.tls.peerOf(socket).compose_hash, orders.tls.peerOf(served).compose_hash]).toEqual([composeHash, undefined]);
+  expect([payments.tls.peerOf(socket).compose_hash, orders.tls.peerOf(served).compose_hash]).toEqual([
+    composeHash,
+    undefined,
+  ]);
   // Node crashes if the cleanup destroys a TCP socket and then its TLS socket within the callback of the handshake.
   await once(socket.destroy(), 'close');
 });

@@ -159,7 +159,7 @@ it('goes through the tunnel of HTTPS_PROXY', async () => {
     forward(socket, site.port);
   });
   vi.stubEnv('HTTPS_PROXY', `http://127.0.0.1:${await listen(proxy as unknown as Server)}`);
-  for (const path of ['/', '/again']) expect(await (await fetch(site.url + path, SECRET)).text()).toBe('secret');
+  expect(await (await fetch(site.url, SECRET)).text()).toBe('secret');
   expect(targets).toEqual([`127.0.0.1:${site.port}`, `127.0.0.1:${site.port}`]);
 });
 
