@@ -38,7 +38,8 @@ impl Address {
             Some(given) => Self::parse(given),
             None => {
                 let present = SOCKETS.into_iter().find(|path| Path::new(path).exists());
-                let path = present.or_else(|| SOCKETS.into_iter().find(|path| is_in_volume(path))).unwrap_or(SOCKETS[0]);
+                let path =
+                    present.or_else(|| SOCKETS.into_iter().find(|path| is_in_volume(path))).unwrap_or(SOCKETS[0]);
                 Ok(Self::Unix(path.to_owned()))
             }
         }
