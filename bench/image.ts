@@ -8,7 +8,7 @@ import { fileURLToPath } from 'node:url';
 import { percentile } from './median.js';
 import { firstAnswer, IDLE_MS, recordedConfig } from './recorded-agent.js';
 import { residentMiB } from './resident-memory.js';
-import { memory, print } from './rpc/comparisons.js';
+import { MAX_IDLE_MIB, memory, print } from './rpc/comparisons.js';
 
 const STARTS = 21;
 
@@ -45,7 +45,7 @@ export async function benchImage(directory: string, loadSeconds: number | null):
       runs.map(({ mib }) => mib),
       50,
     ),
-    atMost: 80,
+    atMost: MAX_IDLE_MIB,
     detail: '',
   });
   const range = (name: keyof (typeof runs)[number]): string => {

@@ -17,7 +17,7 @@ const { values, positionals } = parseArgs({
     seconds: {
       type: 'string',
       description:
-        'for each figure, 5 unless given; with --traffic or --lean 7, with --overload 3, with --dead-address 20, with --capacity 30 of idling, with --fleet 600, with --memory 60, with --soak 3600',
+        'for each figure, 5 unless given; with --traffic or --lean 7, with --overload 3, with --dead-address 20, with --capacity 30 of idling, with --fleet 600, with --memory or --container 60, with --soak 3600',
     },
     json: { type: 'boolean', default: false },
     grpc: { type: 'boolean', default: false, description: 'only: gRPC and gRPC-Web beside a bare Connect server' },
@@ -65,7 +65,8 @@ const { values, positionals } = parseArgs({
     site: {
       type: 'boolean',
       default: false,
-      description: 'instead: a crowd of verifiers before that device; agent, typescript and python choose servers',
+      description:
+        'instead: a crowd of verifiers before that device; agent, container, typescript and python choose servers',
     },
     verify: {
       type: 'boolean',
@@ -98,6 +99,11 @@ const { values, positionals } = parseArgs({
       description: 'instead: three replicas and their agents through outages and a rotation',
     },
     image: { type: 'boolean', default: false, description: 'instead: start and memory of the folder for OS images' },
+    container: {
+      type: 'boolean',
+      default: false,
+      description: "instead: GetKey and memory of the agent's container, beside the agent of an OS image",
+    },
     clients: {
       type: 'string',
       description:
@@ -176,6 +182,8 @@ else if (values['quote-storm']) await (await import('./quote-storm.js')).quoteSt
 else if (values.site) await (await import('./site/site.js')).benchSite(await newWorkspace(), positionals, clients);
 else if (values.fleet) await (await import('./replicas.js')).benchFleet(await newWorkspace(), { clients, seconds });
 else if (values.image) await (await import('./image.js')).benchImage(directory, memorySeconds);
+else if (values.container)
+  await (await import('./container.js')).benchContainer(await newWorkspace(), Number(values.seconds ?? 60));
 else if (values.backup) await (await import('./backup.js')).benchBackup(directory, Number(positionals[0] ?? 2_000_000));
 else if (values.chain) await (await import('./chain.js')).benchChain(directory);
 else if (values.audit && values.memory)

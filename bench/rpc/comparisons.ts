@@ -21,6 +21,7 @@ export interface Comparisons {
 
 /** Bounds of resident memory under load. */
 export const MAX_MIB = { agent: 135, KMS: 130 } as const;
+export const MAX_IDLE_MIB = 80;
 const CALLS = 3_000;
 /** A call may cost this many times the CPU of one to a bare Connect server. */
 export const MAX_CONNECT_COST = 1.4;

@@ -1,4 +1,4 @@
-// The three servers of `/attestation`, each in front of a running agent.
+// The servers of `/attestation`, each in front of a running agent.
 import { execFileSync, spawn } from 'node:child_process';
 import { join } from 'node:path';
 import { fileURLToPath } from 'node:url';
@@ -9,7 +9,7 @@ import type { Workspace } from '../../src/cli/dev/workspace.js';
 
 const UVICORN = 'uvicorn==0.59.1';
 const at = (path: string): string => fileURLToPath(new URL(path, import.meta.url));
-export const ROOT = at('../../../');
+const ROOT = at('../../../');
 
 export interface Site {
   readonly port: number;
@@ -17,8 +17,16 @@ export interface Site {
   stop(): Promise<void>;
 }
 
+const ownPort = async ({ agentPort }: Workspace): Promise<Site> => ({
+  port: agentPort,
+  tls: true,
+  stop: async () => undefined,
+});
+
 export const SERVERS: Readonly<Record<string, (workspace: Workspace) => Promise<Site>>> = {
-  agent: async ({ agentPort }) => ({ port: agentPort, tls: true, stop: async () => undefined }),
+  agent: ownPort,
+
+  container: ownPort,
 
   typescript: (workspace) => startApplication(workspace, process.execPath, at('node-application.js')),
 

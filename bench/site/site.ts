@@ -1,13 +1,11 @@
-// `npm run bench -- --site`: a crowd of verifiers at the agent's port, and at the endpoints of two SDKs.
-import { execFileSync, spawn } from 'node:child_process';
-import { join } from 'node:path';
-import { agentUp, bringUp } from '../../src/cli/dev/bring-up.js';
-import { supervise } from '../../src/cli/dev/child.js';
+// `npm run bench -- --site`: a crowd of verifiers at the port of either agent, and at the endpoints of two SDKs.
+import { bringUp } from '../../src/cli/dev/bring-up.js';
 import type { Workspace } from '../../src/cli/dev/workspace.js';
+import { startContainer, startImageAgent } from '../machine-agents.js';
 import { peakMiB } from '../resident-memory.js';
 import { DEVICE_MS, slowDown } from '../slow-device.js';
 import { besideFlood, crowd, type CrowdFigures, loneCaller } from './cases.js';
-import { ROOT, SERVERS, type Site } from './servers.js';
+import { SERVERS, type Site } from './servers.js';
 
 interface Figures extends CrowdFigures {
   readonly lone: number;
@@ -32,13 +30,11 @@ export async function benchSite(workspace: Workspace, names: readonly string[], 
   const unknown = names.find((name) => !Object.hasOwn(SERVERS, name));
   if (unknown !== undefined) throw new Error(`--site knows ${Object.keys(SERVERS).join(', ')}, but not ${unknown}`);
   slowDown(workspace);
-  const image = join(workspace.directory, 'image');
-  execFileSync(process.execPath, [join(ROOT, 'scripts/image.mjs'), image]);
   process.stdout.write(`${callers} callers; times are in quotes of ${DEVICE_MS} ms\n`);
   for (const [name, start] of Object.entries(SERVERS)) {
     if (names.length > 0 && !names.includes(name)) continue;
     process.stdout.write(`${name}\n`);
-    const figures = await measure(workspace, image, start, callers);
+    const figures = await measure(workspace, name === 'container', start, callers);
     for (const [figure, text, digits, side, bound] of ROWS) {
       const value = figures[figure];
       const isMet = side === 'least' ? value >= bound : value <= bound;
@@ -51,34 +47,29 @@ export async function benchSite(workspace: Workspace, names: readonly string[], 
   }
 }
 
-/** Each server gets a new agent, so that the peak memory is that of its own load. @param image the folder for OS images */
+/** Each server gets a new agent, so that the peak memory is that of its own load. */
 async function measure(
   workspace: Workspace,
-  image: string,
+  isContainer: boolean,
   start: (workspace: Workspace) => Promise<Site>,
   callers: number,
 ): Promise<Figures> {
   const running = await bringUp(workspace, () => undefined, 'inherit', { withAgent: false });
-  const child = spawn(join(image, 'bin/dstack-guest-agent'), ['-c', workspace.paths.agentConfig], {
-    cwd: workspace.directory,
-    env: {},
-    stdio: ['ignore', 'ignore', 'inherit'],
-  });
-  process.once('exit', () => child.kill('SIGKILL'));
-  const agent = supervise('guest agent', child);
-  let site: Site | undefined;
+  const started: { stop(): Promise<unknown> }[] = [running];
   try {
-    await agentUp(workspace, agent);
-    site = await start(workspace);
+    const { container, ofImage } = isContainer
+      ? await startContainer(workspace)
+      : { container: null, ofImage: await startImageAgent(workspace) };
+    started.push(ofImage, ...(container === null ? [] : [container]));
+    const site = await start(workspace);
+    started.push(site);
     return {
       lone: await loneCaller(site),
       ...(await crowd(site, callers, workspace.paths.agentSocket)),
       besideFlood: await besideFlood(site),
-      agentMiB: peakMiB(agent.pid),
+      agentMiB: peakMiB((container ?? ofImage).pid),
     };
   } finally {
-    await site?.stop();
-    await agent.stop();
-    await running.stop();
+    for (const one of started.toReversed()) await one.stop();
   }
 }

@@ -31,6 +31,7 @@ afterAll(() => rmSync(folder, { recursive: true, force: true }));
 const BUILDS: [name: string, options: string[]][] = [
   ['kms', []],
   ['lean', ['--lean']],
+  ['agent', ['--agent']],
 ];
 
 type Built = Record<'digest' | 'bill', string>;
@@ -64,7 +65,7 @@ function unpack(archive: string): void {
 describe('the container image of the KMS', () => {
   const built: Record<string, Built> = {};
 
-  test('is built with and without --lean', { timeout: 5 * MINUTES }, () => {
+  test("is built with and without --lean, and so is the agent's", { timeout: 5 * MINUTES }, () => {
     for (const [name, options] of BUILDS) built[name] = build(name, options);
     unpack(join(folder, 'kms.tar'));
     for (const { digest } of Object.values(built)) expect(digest).not.toBe('');

@@ -31,6 +31,7 @@ function containerConfig({ path, keysFile, dstackSock }: AgentDirectory, change:
     compose_file: join(path, 'app-compose.json'),
     sys_config_file: join(path, 'sys-config.json'),
     docker_socket: join(path, 'docker.sock'),
+    pccs_url: 'http://127.0.0.1:1',
   };
   const mounts = {
     default: { core },
