@@ -144,8 +144,9 @@ class Reader {
       const meta = JSON.parse(await curl(`-kf ${kmsUrl}/prpc/GetMeta?json`));
       this.#read('development folder', { appId, composeHash, key, root: meta.k256_pubkey });
       this.#read('bootstrap-info.json', digest(meta.bootstrap_info.attestation));
-      for (const client of ['app', 'unlisted']) await getKey(kmsUrl, client);
+      // First, because `status` has an SVID issued, and `audit tail` below must find the release of a key.
       for (const name of ['status', 'info', 'quote']) await this.#command(name, agent);
+      for (const client of ['app', 'unlisted']) await getKey(kmsUrl, client);
       for (const name of ['check', 'status', 'reload', 'refused'])
         await this.#command(`kms ${name}`, '--config dev/kms.toml');
       await this.#command('kms drain', '--config dev/kms.toml --undo');

@@ -90,7 +90,7 @@ function showIdentity(status) {
   const end = status.certificate_end;
   const date =
     end === null ? 'none yet' : `valid until ${new Date(end * 1000).toISOString().slice(0, 16).replace('T', ' ')} UTC`;
-  showValues('values', [...values, ['Certificate', date]]);
+  showValues('values', [...values, ['Demonstration certificate', date]]);
   element('private').hidden = status.shows_measurements;
 }
 

@@ -71,10 +71,12 @@ export function infoCommand(): Command {
 }
 
 export function statusCommand(): Command {
-  return agentCommand('status', 'whether the guest agent serves applications').action(async (options: AgentOptions) => {
-    const { getStatus } = await import('./status.js');
-    await ask(options, getStatus);
-  });
+  return agentCommand('status', 'whether the guest agent serves, and renews the identity').action(
+    async (options: AgentOptions) => {
+      const { getStatus } = await import('./status.js');
+      await ask(options, (agent) => getStatus(agent, options.endpoint));
+    },
+  );
 }
 
 function agentCommand(name: string, description: string): Command {

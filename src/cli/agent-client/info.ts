@@ -1,7 +1,7 @@
 import type { DstackClient } from '../../../sdk/typescript/src/index.js';
 import type { CommandResult } from '../command-result.js';
 import { table } from '../table.js';
-import { certificateEnd, keySource } from './describe.js';
+import { keySource } from './describe.js';
 
 /** `dstack info`: what the guest agent says about the application and its machine. */
 export async function getInfo(agent: DstackClient): Promise<CommandResult> {
@@ -14,7 +14,6 @@ export async function getInfo(agent: DstackClient): Promise<CommandResult> {
     ['OS image', info.os_image_hash],
     ['aggregated measurement', info.mr_aggregated],
     ['keys from', keySource(info.key_provider_info)],
-    ['certificate until', certificateEnd(info.app_cert)],
     ['cloud', [info.cloud_vendor, info.cloud_product].filter((name) => name !== '').join(' ')],
   ];
   return { text: table(rows.filter(([, value]) => value !== '')), json: info };

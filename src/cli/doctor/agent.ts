@@ -110,7 +110,7 @@ function outage(error: unknown, { endpoint, developmentCommand, developmentSocke
     return mend(
       developmentCommand !== null
         ? `${start}.`
-        : `${start}. In a container, mount /var/run/dstack.sock. Without a TEE, start \`dstack dev\`, and run \`dstack doctor --dev\`.`,
+        : `${start}. In a container, mount the volume of the service dstack-agent, or /var/run/dstack.sock. Without a TEE, start \`dstack dev\`, and run \`dstack doctor --dev\`.`,
       `there is no socket at ${socketPath}`,
     );
   if (cause !== 'ECONNREFUSED') return mend("Check the socket's path, and read the agent's log.");

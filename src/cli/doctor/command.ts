@@ -9,6 +9,7 @@ import { collateralFinding } from './collateral.js';
 import { makeEvidence } from './evidence-source.js';
 import { tryEvidence } from './evidence.js';
 import { type Finding, notChecked, type Subject, withoutCredentials } from './finding.js';
+import { tryIdentity } from './identity.js';
 import { tryKms } from './kms.js';
 import { reportText } from './report.js';
 import { type DoctorOptions, type Environment, readSettings } from './settings.js';
@@ -31,6 +32,7 @@ const MENDING_ORDER: readonly Subject[] = [
   'collateral',
   'evidence',
   'KMS',
+  'identity',
 ];
 const NO_ANSWER =
   /^(UNREACHABLE|TIMEOUT|UNAVAILABLE|INVALID_ANSWER|NOT_READY|RESOURCE_EXHAUSTED|DEADLINE_EXCEEDED|DEVICE_(BUSY|TIMEOUT)|KMS_(UNREACHABLE|NOT_READY)|COLLATERAL_UNAVAILABLE)$/;
@@ -51,9 +53,10 @@ export async function runDoctor(options: DoctorOptions, surroundings: Surroundin
     timeoutMs,
   });
   const at = io.now();
-  const [own, replicas] = await Promise.all([
+  const [own, replicas, identity] = await Promise.all([
     evidence === null ? null : tryEvidence(evidence, reportData, context),
     tryKms({ ...context, pin: settings.pin ?? agent.kmsRoot, timeoutMs }),
+    tryIdentity(agent, settings, timeoutMs),
   ]).finally(() => verifier.close());
   const judged = own === null ? replicas : [own, ...replicas];
   const ofEvidence = [agentFailure, own?.finding].flatMap((finding) => finding ?? []);
@@ -61,6 +64,7 @@ export async function runDoctor(options: DoctorOptions, surroundings: Surroundin
     settings.row(agent.finding),
     devices,
     agent.finding,
+    identity,
     ...(ofEvidence.length > 0 ? ofEvidence : [notChecked('evidence', 'neither an agent nor a device made any')]),
     await collateralFinding(judged, context, io.now()),
     witnesses.finding(judged.some(({ error }) => isNotYetValid(error))),

@@ -4,7 +4,7 @@ import { DstackError, messageChain } from '../../lib/errors/base.js';
 import { CommandError } from '../../lib/errors/command-error.js';
 import type { TrialStatus } from '../kms/check/trial.js';
 
-export type Subject = 'configuration' | 'devices' | 'agent' | 'evidence' | 'collateral' | 'clock' | 'KMS';
+export type Subject = 'configuration' | 'devices' | 'agent' | 'evidence' | 'collateral' | 'clock' | 'KMS' | 'identity';
 
 /** The result of one check. */
 export interface Finding {

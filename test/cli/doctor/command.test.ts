@@ -39,6 +39,7 @@ describe('a sound guest', () => {
       configuration: 'ok',
       devices: 'not checked',
       agent: 'ok',
+      identity: 'ok',
       evidence: 'warning',
       collateral: 'ok',
       clock: 'ok',

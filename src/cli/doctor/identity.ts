@@ -1,0 +1,15 @@
+import { askIdentity, isRefusal } from '../agent-client/ask-identity.js';
+import type { AgentState } from './agent.js';
+import { failure, type Finding, notChecked } from './finding.js';
+import type { Settings } from './settings.js';
+
+/** Whether the agent has an SVID, and renews it. */
+export async function tryIdentity({ client }: AgentState, { endpoint }: Settings, timeoutMs: number): Promise<Finding> {
+  if (client === null) return notChecked('identity', 'no agent serves');
+  const { svid, failure: error, says } = await askIdentity(endpoint, { timeoutMs });
+  if (error === null) return svid === null ? notChecked('identity', says) : { subject: 'identity', status: 'ok', says };
+  const remedy = isRefusal(error)
+    ? 'The KMS refuses this application. Unless it was revoked on purpose, `dstack kms refused --config <its configuration>` there shows what to allow.'
+    : "Bring a KMS back within the agent's reach, and read the agent's log. The agent asks again at least once a minute.";
+  return failure('identity', error, remedy, says);
+}
