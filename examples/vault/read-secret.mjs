@@ -4,7 +4,7 @@ import { once } from 'node:events';
 import { request } from 'node:http';
 import { json } from 'node:stream/consumers';
 
-const { VAULT_ADDR = '', DSTACK_SIMULATOR_ENDPOINT: socketPath = '/var/run/dstack.sock' } = process.env;
+const { VAULT_ADDR = '', DSTACK_SIMULATOR_ENDPOINT: socketPath = '/run/dstack/dstack.sock' } = process.env;
 if (!/^(https:\/\/[^/]+|http:\/\/127\.0\.0\.1:\d+)$/.test(VAULT_ADDR))
   throw new Error('VAULT_ADDR must be an https URL without a path, such as https://vault.example.com:8200');
 

@@ -30,7 +30,7 @@ export interface Guest extends Service {
   readonly appId: string;
   readonly composeHash: string;
   readonly socket: string;
-  /** Has a token for `sts.amazonaws.com`. */
+  /** Has a token, by default for `sts.amazonaws.com`. */
   readonly tokenFile: string;
   readonly metricsPort: number;
 }
@@ -105,7 +105,7 @@ export class TokenServices {
   }
 
   /** @param versionOf the application whose id it has; by default it is one of its own */
-  async addGuest(name: string, versionOf?: Guest): Promise<Guest> {
+  async addGuest(name: string, versionOf?: Guest, audience = 'sts.amazonaws.com'): Promise<Guest> {
     const { publicKey } = new X509Certificate(rootCaOf(this.replicas[0] ?? expect.fail('no replica')));
     const pin = publicKey.export({ type: 'spki', format: 'der' }).toString('hex');
     const files = createAgentDirectory({
@@ -133,7 +133,7 @@ export class TokenServices {
       default: { core, log_level: 'trace' },
       external: { enabled: false },
       sockets: [{ address: '127.0.0.1', port: metricsPort, methods: ['metrics'] }],
-      identity: { tokens: [{ audience: 'sts.amazonaws.com', file: tokenFile }] },
+      identity: { tokens: [{ audience, file: tokenFile }] },
     });
     const service = await this.#start(['agent', '--config', config], 'DEVELOPMENT PLATFORM');
     await expect.poll(() => readFileSync(tokenFile, 'utf8'), SOON).toMatch(/^ey/);

@@ -4,9 +4,12 @@ import { readFileSync, symlinkSync, writeFileSync } from 'node:fs';
 import { join } from 'node:path';
 import { createInterface } from 'node:readline';
 import { decodeJwt } from 'jose';
+import { parse } from 'smol-toml';
 import { beforeAll, expect, it, onTestFinished } from 'vitest';
+import { parseAgentConfig } from '../../../src/guest-agent/config/agent-config.js';
+import { blocksOf } from '../../support/page.js';
 import { type Guest, rootCaOf, TokenServices, urlOf } from '../../support/token-services.js';
-import { commandWith, fileOf, scratchFolder, Terminal } from './terminal.js';
+import { commandWith, fileOf, PAGE, scratchFolder, Terminal } from './terminal.js';
 import { startAwsSts, startGoogleSts } from './token-exchanges.js';
 
 const ISSUER = 'https://tokens.example.com';
@@ -19,11 +22,19 @@ beforeAll(() => {
   execFileSync('npm', args, { cwd: import.meta.dirname, stdio: ['ignore', 'ignore', 'inherit'] });
 });
 
-/** Two applications, and the static files of their issuer. */
-async function startIssuer() {
+/** The guide's entry of `identity.tokens` for a cloud. */
+function tokenEntry(cloud: 'aws' | 'google'): { audience: string; file: string } {
+  const [settings] = blocksOf(PAGE, 'A token file');
+  const { tokens } = parseAgentConfig(parse(settings?.text ?? ''), PAGE).identity;
+  return tokens.find(({ file }) => file.endsWith(cloud)) ?? expect.fail(`${PAGE} has no token file for ${cloud}`);
+}
+
+/** Two applications with a token file each, and the static files of their issuer. */
+async function startIssuer(audience: string) {
   const services = await TokenServices.create(ISSUER);
   const kms = await services.addReplica();
-  const [shop, other] = [await services.addGuest('shop'), await services.addGuest('other')];
+  const shop = await services.addGuest('shop', undefined, audience);
+  const other = await services.addGuest('other', undefined, audience);
   const operator = new Terminal({ KMS: urlOf(kms) });
   writeFileSync(join(operator.folder, 'kms-ca.pem'), rootCaOf(kms));
   expect(await operator.run(commandWith('dstack kms issuer'))).toMatch(`issuer ${ISSUER}\n`);
@@ -35,19 +46,16 @@ async function startIssuer() {
 /** Runs a command in a folder that stands for the container. @returns a call of the program, which gives its result */
 function startContainer(guest: Guest, app: string, command: string, env: object, files: Record<string, string> = {}) {
   const folder = scratchFolder();
-  const here = (text: string): string => text.replaceAll('/run/tokens', folder);
-  const script = fileOf('with-token.sh').replace('sleep 30', 'sleep 1');
-  for (const [name, text] of Object.entries({ ...files, 'with-token.sh': script }))
-    writeFileSync(join(folder, name), here(text));
+  const here = (text: string): string => text.replaceAll(/\/run\/dstack\/tokens\/\w+/g, guest.tokenFile);
+  for (const [name, text] of Object.entries(files)) writeFileSync(join(folder, name), here(text));
   symlinkSync(join(import.meta.dirname, app), join(folder, 'app.mjs'));
   const child = spawn('bash', ['--norc', '-c', here(command)], {
     cwd: folder,
-    env: { PATH: process.env['PATH'], HOME: folder, DSTACK_SIMULATOR_ENDPOINT: guest.socket, ...env },
+    env: { PATH: process.env['PATH'], HOME: folder, ...env },
     detached: true,
   });
   let errors = '';
   child.stderr.on('data', (chunk: Buffer) => (errors += chunk.toString()));
-  // The script's loop ends with its container.
   onTestFinished(() => void process.kill(-Number(child.pid), 'SIGKILL'));
   const lines = createInterface(child.stdout)[Symbol.asyncIterator]();
   return async (): Promise<string> => {
@@ -63,8 +71,8 @@ async function outlivesItsTokens(ask: () => Promise<string>): Promise<void> {
   for (const result of results) expect(result).toMatch(JTI);
 }
 
-it("AWS's SDK assumes the guide's role with the agent's file and with the script's, until a revocation", async () => {
-  const { services, shop, other, spiffeId, get } = await startIssuer();
+it("AWS's SDK assumes the guide's role with the agent's file, until a revocation", async () => {
+  const { services, shop, other, spiffeId, get } = await startIssuer(tokenEntry('aws').audience);
   const trust = fileOf('trust.json').replace('<SPIFFE ID>', spiffeId);
   const sts = await startAwsSts({ issuer: ISSUER, audience: 'sts.amazonaws.com', get }, ROLE, trust);
   const env = {
@@ -73,27 +81,20 @@ it("AWS's SDK assumes the guide's role with the agent's file and with the script
     AWS_REGION: 'us-east-1',
     AWS_EC2_METADATA_DISABLED: 'true',
   };
-  const withAgentsFile = (guest: Guest) =>
-    startContainer(guest, 'aws-app.mjs', 'node app.mjs', {
-      ...env,
-      AWS_ROLE_ARN: ROLE,
-      AWS_WEB_IDENTITY_TOKEN_FILE: guest.tokenFile,
-    });
-  const command = commandWith('AWS_ROLE_ARN');
-  const programs = [withAgentsFile(shop), startContainer(shop, 'aws-app.mjs', command, env)];
-  await Promise.all(programs.map(outlivesItsTokens));
+  const start = (guest: Guest) => startContainer(guest, 'aws-app.mjs', commandWith('AWS_ROLE_ARN'), env);
+  await outlivesItsTokens(start(shop));
 
-  expect(await withAgentsFile(other)()).toBe('AccessDenied: expected trust');
-  const wrongAudience = startContainer(shop, 'aws-app.mjs', command.replace('sts.amazonaws.com', 'vault'), env);
+  expect(await start(other)()).toBe('AccessDenied: expected trust');
+  const wrongAudience = start(await services.addGuest('shop 2', shop, 'vault'));
   expect(await wrongAudience()).toBe('InvalidIdentityTokenException: expected a registered audience');
   services.revoke(shop);
   const secondsLeft = () => Number(decodeJwt(readFileSync(shop.tokenFile, 'utf8')).exp) - Date.now() / 1000;
   await expect.poll(secondsLeft, SLOWLY).toBeLessThan(0);
-  expect(await withAgentsFile(shop)()).toMatch(/^ExpiredTokenException/);
+  expect(await start(shop)()).toMatch(/^ExpiredTokenException/);
 });
 
-it("Google's library exchanges the script's tokens with the guide's credential file", async () => {
-  const { shop, other, spiffeId, get } = await startIssuer();
+it("Google's library exchanges the agent's tokens with the guide's credential file", async () => {
+  const { shop, other, spiffeId, get } = await startIssuer(tokenEntry('google').audience);
   const [, audience = ''] = /--allowed-audiences (\S+)/.exec(commandWith('create-oidc')) ?? [];
   const sts = await startGoogleSts(
     { issuer: ISSUER, audience, get },
