@@ -6,7 +6,6 @@ import { readFileSync } from 'node:fs';
 import { createServer } from 'node:net';
 import { createInterface } from 'node:readline';
 import { setTimeout as sleep } from 'node:timers/promises';
-import { pathToFileURL } from 'node:url';
 
 const system = JSON.parse(readFileSync(`${process.env['DSTACK_DEV_DIR']}/system.json`, 'utf8'));
 const [payments, orders, invoices, stranger] = system.applications;
@@ -23,18 +22,28 @@ async function freeAddress() {
 }
 
 /**
+ * The ids that a service's Compose file names.
+ * @param {{ file: string }} app
+ */
+function idsOf({ file }) {
+  const lines = readFileSync(file, 'utf8').matchAll(/^ +(\w+_APP_ID): (\w+)$/gm);
+  return Object.fromEntries([...lines].map(([, name, id]) => [name, id]));
+}
+
+/**
  * Returns a function that waits for a line of the program, and shows it.
  * @param {string[]} command
- * @param {{ name: string, agentSocket: string, address?: string }} app
- * @param {{ appId: string, address: string }} peer
+ * @param {{ name: string, folder: string, agentSocket: string, address?: string }} app
+ * @param {Record<string, string>} ids
+ * @param {{ address: string }} peer
  */
-function start([program = '', ...args], app, peer) {
+function start([program = '', ...args], app, ids, peer) {
   const env = {
-    SPIFFE_ENDPOINT_SOCKET: `unix://${pathToFileURL(app.agentSocket).pathname}`,
     DSTACK_SIMULATOR_ENDPOINT: app.agentSocket,
+    SVID_DIRECTORY: `${app.folder}/svid`,
     LISTEN_ADDRESS: app.address ?? '127.0.0.1:0',
     PEER_ADDRESS: peer.address,
-    PEER_APP_ID: peer.appId,
+    ...ids,
   };
   const child = spawn(program, args, { cwd: 'build/cluster-example', env });
   process.on('exit', () => child.kill('SIGKILL'));
@@ -53,25 +62,21 @@ function start([program = '', ...args], app, peer) {
 }
 
 for (const signal of ['SIGINT', 'SIGTERM', 'SIGHUP']) process.on(signal, () => process.exit(1));
-const secondPayments = { ...payments };
-const servers = [payments, orders, invoices, secondPayments];
-await Promise.all(servers.map(async (server) => (server.address = await freeAddress())));
+await Promise.all([payments, orders, invoices].map(async (server) => (server.address = await freeAddress())));
+const ring = [
+  { program: GO, app: payments, peer: orders },
+  { program: PYTHON, app: orders, peer: invoices },
+  { program: TYPESCRIPT, app: invoices, peer: payments },
+];
 
 process.stderr.write('\n');
-process.stdout.write('payments (Go) and orders (Python) call each other:\n');
-const services = [start(GO, payments, orders), start(PYTHON, orders, payments)];
+process.stdout.write('payments (Go) calls orders (Python), which calls invoices (TypeScript), which calls payments:\n');
+const services = ring.map(({ program, app, peer }) => start(program, app, idsOf(app), peer));
 for (const show of services) await show('serves as');
 for (const show of services) await show('got the stamp');
 
-process.stdout.write('\ninvoices (TypeScript) and a second process of payments call each other:\n');
-const showInvoices = start(TYPESCRIPT, invoices, secondPayments);
-const showSecondPayments = start(GO, secondPayments, invoices);
-await showInvoices('serves as');
-for (const show of [showInvoices, showSecondPayments]) await show('got the stamp');
-
 process.stdout.write('\nAnother application of the same KMS calls all three, with copies of their programs:\n');
-start(TYPESCRIPT, stranger, invoices);
-start(PYTHON, stranger, payments);
-await start(GO, stranger, orders)('serves as');
-for (const show of [...services, showInvoices]) await show('refused');
+const [showCopy] = ring.map(({ program, app, peer }) => start(program, stranger, idsOf(app), peer));
+await showCopy?.('serves as');
+for (const show of services) await show('refused');
 process.exit(0);

@@ -3,9 +3,15 @@
 set -euo pipefail
 example=$(dirname "$0")
 bash "$example/build.sh"
-exec node "$example/../../bin/dstack.mjs" dev \
-  --compose "$example/payments/docker-compose.yaml" \
-  --compose "$example/orders/docker-compose.yaml" \
-  --compose "$example/invoices/docker-compose.yaml" \
-  --compose "$example/stranger/docker-compose.yaml" \
-  -- node "$example/demo.mjs"
+
+system=$(mktemp -d)
+trap 'rm -rf "$system"' EXIT
+dev=(node "$example/../../bin/dstack.mjs" dev --dir "$system")
+for name in payments orders invoices stranger; do dev+=(--compose "$example/$name/docker-compose.yaml"); done
+
+# No container runs here, so the setting for PEM files goes into the agents' own files, which a first start writes.
+"${dev[@]}" -- true
+for name in orders stranger; do
+  printf '\n[identity]\ndirectory = "%s"\n' "$system/apps/$name/svid" >>"$system/apps/$name/dstack.toml"
+done
+"${dev[@]}" -- node "$example/demo.mjs"

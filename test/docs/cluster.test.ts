@@ -38,6 +38,7 @@ function start(own: Place, peer: Place, more: object = {}): Lines {
     DSTACK_SIMULATOR_ENDPOINT: own.member.dstackSock,
     LISTEN_ADDRESS: `127.0.0.1:${own.port}`,
     PEER_ADDRESS: `127.0.0.1:${peer.port}`,
+    CALLER_APP_ID: idOf(peer.member),
     PEER_APP_ID: idOf(peer.member),
     ...more,
   };

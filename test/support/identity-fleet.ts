@@ -62,10 +62,11 @@ export class IdentityFleet {
     this.#writePolicy();
   }
 
+  /** With `versionOf`, the member is a further version of that application, and both are allowed. */
   async add(
     name: string,
     rules: { requireSessionBinding?: boolean; [field: string]: unknown } = {},
-    { firstUrls = [] as string[], writesKeys = false } = {},
+    { firstUrls = [] as string[], writesKeys = false, versionOf = null as TestApp | null } = {},
   ): Promise<FleetMember> {
     const { publicKey } = new X509Certificate(readFileSync(join(this.workspace.keys, 'root-ca.crt')));
     const pin = publicKey.export({ type: 'spki', format: 'der' }).toString('hex');
@@ -76,11 +77,17 @@ export class IdentityFleet {
       sysConfig: { vm_config: JSON.stringify({ os_image_hash: IMAGE.toString('hex') }) },
     });
     const at = (file: string): string => join(files.path, file);
-    const app = testApp(readFileSync(at('app-compose.json'), 'utf8'));
-    this.allow(app, rules);
+    const own = testApp(readFileSync(at('app-compose.json'), 'utf8'));
+    const app = { ...own, appId: (versionOf ?? own).appId };
+    const both = versionOf && { composeHashes: [versionOf, own].map(({ composeHash }) => composeHash.toString('hex')) };
+    this.allow(app, { ...both, ...rules });
     const core = {
       simulator: { mock_attestation_seed: SEED.toString('hex') },
-      provisioning: { bind_session: rules.requireSessionBinding ?? false, write_keys_file: writesKeys },
+      provisioning: {
+        bind_session: rules.requireSessionBinding ?? false,
+        write_keys_file: writesKeys,
+        ...(versionOf && { app_id: app.appId.toString('hex') }),
+      },
       insecure_allow_external_trust_anchors: true,
       collateral_file: join(this.workspace.directory, 'collateral.json'),
       root_ca: { tdx: join(this.workspace.directory, DEVELOPMENT_ROOT_FILES.tdx) },

@@ -1,4 +1,4 @@
-// Serves one other application by Connect and gRPC over mutual TLS, and keeps calling it. docker-compose.yaml has its variables.
+// Serves one application by Connect and gRPC over mutual TLS, and keeps calling another. docker-compose.yaml has its variables.
 import { createSecureServer } from 'node:http2';
 import { setTimeout as sleep } from 'node:timers/promises';
 import { createClient } from '@connectrpc/connect';
@@ -7,7 +7,7 @@ import { DstackClient, mutualTls } from '@dstack/sdk';
 import { Stamper } from './stamp-pb.ts';
 import { readMaxBytes, stamper } from './stamper.ts';
 
-const { LISTEN_ADDRESS, PEER_ADDRESS, PEER_APP_ID } = process.env;
+const { LISTEN_ADDRESS, CALLER_APP_ID, PEER_ADDRESS, PEER_APP_ID } = process.env;
 const say = (line: string): boolean => process.stdout.write(`${line}\n`);
 
 // It follows the agent's renewals, and each handshake takes its newest certificate.
@@ -15,7 +15,7 @@ const tls = await mutualTls();
 const key = await new DstackClient().getKey('stamp');
 
 // No other application gets as far as the handler.
-const server = tls.secure(createSecureServer({ allowHTTP1: true }, stamper(tls, key, say)), [PEER_APP_ID]);
+const server = tls.secure(createSecureServer({ allowHTTP1: true }, stamper(tls, key, say)), [CALLER_APP_ID]);
 server.on('tlsClientError', (error) => say(`refused a client: ${error.message}`));
 const { hostname, port } = new URL(`tcp://${LISTEN_ADDRESS}`);
 server.listen(Number(port), hostname.replace(/^\[|\]$/g, ''), () => say(`serves as ${tls.spiffe_id}`));

@@ -48,7 +48,7 @@ export type StampResponse = Message<'stamp.StampResponse'> & {
 export const StampResponseSchema: GenMessage<StampResponse> = /*@__PURE__*/ messageDesc(file_stamp, 1);
 
 /**
- * Each service offers this, to its one peer only.
+ * Each service offers this, to one caller only.
  *
  * @generated from service stamp.Stamper
  */

@@ -10,7 +10,11 @@ import { Stamper } from './stamp-pb.ts';
 import { stamper } from './stamper.ts';
 
 await test('stamps a text, and says for whom', async (context) => {
-  const caller = { app_id: 'a1'.repeat(20), spiffe_id: `spiffe://example.test/app/${'a1'.repeat(20)}` };
+  const caller = {
+    app_id: 'a1'.repeat(20),
+    spiffe_id: `spiffe://example.test/app/${'a1'.repeat(20)}`,
+    compose_hash: 'c2'.repeat(32),
+  };
   const lines: string[] = [];
   const handler = stamper({ peerOf: () => caller }, Buffer.from('Jefe'), (line) => lines.push(line));
   const server = createServer(handler).listen(0, '127.0.0.1');

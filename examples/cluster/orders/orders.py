@@ -1,4 +1,4 @@
-"""Serves one other application by gRPC over mutual TLS, and keeps calling it. docker-compose.yaml has its variables."""
+"""Serves one application by gRPC over mutual TLS, and keeps calling another. docker-compose.yaml has its variables."""
 
 import hmac
 import logging
@@ -7,12 +7,13 @@ import signal
 import sys
 import time
 from concurrent.futures import ThreadPoolExecutor
+from pathlib import Path
+from urllib.parse import urlsplit
 
 import grpc
-from cryptography.hazmat.primitives import serialization
+from cryptography import x509
 from dstack.guestagent.v1.guest_agent_pb2 import GetKeyArgs
 from dstack.guestagent.v1.guest_agent_pb2_grpc import GuestAgentStub
-from spiffe import X509Source
 from stamp_pb2 import StampRequest, StampResponse
 from stamp_pb2_grpc import StamperStub, add_StamperServicer_to_server
 
@@ -20,38 +21,41 @@ logging.basicConfig(stream=sys.stdout, format="%(message)s")
 log = logging.getLogger("orders")
 log.setLevel(logging.INFO)
 
-# The source follows the agent's renewals.
-source = X509Source(timeout_in_seconds=60)
-with grpc.insecure_channel(os.environ["SPIFFE_ENDPOINT_SOCKET"]) as agent:
-    key = GuestAgentStub(agent).GetKey(GetKeyArgs(path="stamp"), timeout=30).key
+socket = os.environ.get("DSTACK_SIMULATOR_ENDPOINT", "/run/dstack/dstack.sock")
+files = Path(os.environ.get("SVID_DIRECTORY", "/run/dstack/svid"))
 
-own = source.get_x509_context().default_svid.spiffe_id
-domain = own.trust_domain
-peer = os.environ["PEER_APP_ID"]
+# After a reboot, this container may start before the agent's. The agent writes svid.pem last.
+while not (files / "svid.pem").exists():
+    time.sleep(0.5)
+with grpc.insecure_channel(f"unix:{socket}") as agent:
+    key = GuestAgentStub(agent).GetKey(GetKeyArgs(path="stamp"), timeout=30, wait_for_ready=True).key
+
+extensions = x509.load_pem_x509_certificate((files / "svid.pem").read_bytes()).extensions
+[own] = extensions.get_extension_for_class(x509.SubjectAlternativeName).value.get_values_for_type(
+    x509.UniformResourceIdentifier
+)
+domain = urlsplit(own).netloc
+allowed_caller = f"spiffe://{domain}/app/{os.environ['CALLER_APP_ID']}"
+peer_name = f"{os.environ['PEER_APP_ID']}.app.{domain}"
 
 
 def identity() -> tuple[bytes, bytes, bytes]:
-    """The newest CAs, private key and certificate."""
-    newest, pem = source.get_x509_context(), serialization.Encoding.PEM
-    svid, bundle = newest.default_svid, newest.x509_bundle_set.get_bundle_for_trust_domain(domain)
-    return (
-        b"".join(ca.public_bytes(pem) for ca in bundle.x509_authorities),
-        svid.private_key.private_bytes(pem, serialization.PrivateFormat.PKCS8, serialization.NoEncryption()),
-        svid.leaf.public_bytes(pem),
-    )
+    """The newest CAs, private key and certificate. One file has the last two, so they always match."""
+    key_and_certificate = (files / "svid_key.pem").read_bytes()
+    return (files / "bundle.pem").read_bytes(), key_and_certificate, key_and_certificate
 
 
-def require_peer(context: grpc.ServicerContext) -> None:
+def require_caller(context: grpc.ServicerContext) -> None:
     """Call this first in every method: the handshake admits every application of the KMS."""
     caller = context.auth_context().get("peer_spiffe_id", [b""])[0].decode()
-    if caller != f"spiffe://{domain}/app/{peer}":
+    if caller != allowed_caller:
         log.info("refused %s", caller)
         context.abort(grpc.StatusCode.PERMISSION_DENIED, f"{caller} is another application")
 
 
 class Stamper:
     def Stamp(self, request: StampRequest, context: grpc.ServicerContext) -> StampResponse:
-        require_peer(context)
+        require_caller(context)
         return StampResponse(stamp=hmac.digest(key, request.text.encode(), "sha256"))
 
 
@@ -64,7 +68,7 @@ def call_until_renewal() -> None:
     """A channel keeps its first certificate, so each renewal needs a new one."""
     current = identity()
     # The check of this host name identifies the server's application, whatever its address is.
-    name = [("grpc.ssl_target_name_override", f"{peer}.app.{domain}")]
+    name = [("grpc.ssl_target_name_override", peer_name)]
     with grpc.secure_channel(os.environ["PEER_ADDRESS"], grpc.ssl_channel_credentials(*current), name) as channel:
         while identity() == current:
             try:
@@ -92,4 +96,3 @@ try:
         call_until_renewal()
 finally:
     server.stop(grace=10).wait()
-    source.close()

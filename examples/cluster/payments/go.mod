@@ -4,14 +4,11 @@ go 1.27.0
 
 require (
 	dstack v0.0.0
-	github.com/spiffe/go-spiffe/v2 v2.11.0
 	google.golang.org/grpc v1.86.0
 	google.golang.org/protobuf v1.36.12
 )
 
 require (
-	github.com/Microsoft/go-winio v0.6.4 // indirect
-	github.com/go-jose/go-jose/v4 v4.1.9 // indirect
 	golang.org/x/net v0.65.0 // indirect
 	golang.org/x/sys v0.51.0 // indirect
 	golang.org/x/text v0.45.0 // indirect

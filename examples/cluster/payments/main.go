@@ -1,10 +1,12 @@
-// Serves one other application by gRPC over mutual TLS, and keeps calling it. docker-compose.yaml has its variables.
+// Serves one application by gRPC over mutual TLS, and keeps calling another. docker-compose.yaml has its variables.
 package main
 
 import (
+	"cmp"
 	"context"
 	"crypto/hmac"
 	"crypto/sha256"
+	"crypto/x509"
 	"fmt"
 	"log"
 	"net"
@@ -13,9 +15,6 @@ import (
 	"syscall"
 	"time"
 
-	"github.com/spiffe/go-spiffe/v2/spiffeid"
-	"github.com/spiffe/go-spiffe/v2/spiffetls/tlsconfig"
-	"github.com/spiffe/go-spiffe/v2/workloadapi"
 	"google.golang.org/grpc"
 	"google.golang.org/grpc/credentials"
 	"google.golang.org/grpc/credentials/insecure"
@@ -42,35 +41,30 @@ func main() {
 	starting, cancel := context.WithTimeout(ctx, time.Minute)
 	defer cancel()
 
-	// The source follows the agent's renewals, and each handshake takes its newest certificate.
-	source := must(workloadapi.NewX509Source(starting))
-	defer source.Close()
-	agent := must(grpc.NewClient(os.Getenv("SPIFFE_ENDPOINT_SOCKET"), grpc.WithTransportCredentials(insecure.NewCredentials())))
-	defer agent.Close()
-	key := must(guestagentv1.NewGuestAgentClient(agent).GetKey(starting, &guestagentv1.GetKeyArgs{Path: "stamp"})).Key
-
-	// Every application of the KMS has a valid certificate, so server and client both compare the name in it.
-	own := must(source.GetX509SVID()).ID
-	peer := must(spiffeid.FromSegments(own.TrustDomain(), "app", os.Getenv("PEER_APP_ID")))
-	onlyPeer := tlsconfig.AdaptMatcher(func(id spiffeid.ID) error {
-		if id != peer {
-			fmt.Println("refused", id)
-			return fmt.Errorf("%s is another application", id)
-		}
-		return nil
-	})
+	// After a reboot, this container may start before the agent's, so calls wait for the socket.
+	socket := cmp.Or(os.Getenv("DSTACK_SIMULATOR_ENDPOINT"), "/run/dstack/dstack.sock")
+	toAgent := must(grpc.NewClient("unix:"+socket,
+		grpc.WithTransportCredentials(insecure.NewCredentials()), grpc.WithDefaultCallOptions(grpc.WaitForReady(true))))
+	defer toAgent.Close()
+	agent := guestagentv1.NewGuestAgentClient(toAgent)
+	key := must(agent.GetKey(starting, &guestagentv1.GetKeyArgs{Path: "stamp"})).Key
+	own := &identity{agent: agent}
+	if err := own.fetch(starting); err != nil {
+		log.Fatal(err)
+	}
+	go own.follow(ctx)
 
 	server := grpc.NewServer(
-		grpc.Creds(credentials.NewTLS(tlsconfig.MTLSServerConfig(source, source, onlyPeer))),
+		grpc.Creds(credentials.NewTLS(own.config(os.Getenv("CALLER_APP_ID"), x509.ExtKeyUsageClientAuth))),
 		// Only a handshake checks a certificate, so no connection may last for ever.
 		grpc.KeepaliveParams(keepalive.ServerParameters{MaxConnectionAge: 5 * time.Second, MaxConnectionAgeGrace: time.Minute}),
 	)
 	stamp.RegisterStamperServer(server, stamper{key: key})
 	listener := must(net.Listen("tcp", os.Getenv("LISTEN_ADDRESS")))
 	context.AfterFunc(ctx, server.GracefulStop)
-	fmt.Println("serves as", own)
+	fmt.Println("serves as", own.newest.Load().id)
 
-	asClient := credentials.NewTLS(tlsconfig.MTLSClientConfig(source, source, onlyPeer))
+	asClient := credentials.NewTLS(own.config(os.Getenv("PEER_APP_ID"), x509.ExtKeyUsageServerAuth))
 	channel := must(grpc.NewClient(os.Getenv("PEER_ADDRESS"), grpc.WithTransportCredentials(asClient)))
 	defer channel.Close()
 	go func() {

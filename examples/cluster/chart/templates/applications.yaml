@@ -20,7 +20,7 @@ spec:
           image: {{ required "set images.agent" $.Values.images.agent | quote }}
           args: [agent]
           restartPolicy: Always
-          # The programs start when the agent has its keys.
+          # The programs start when the agent has its keys and its identity.
           startupProbe:
             exec: { command: [/usr/bin/dstack, status, --endpoint, /run/dstack/dstack.sock] }
             periodSeconds: 3
@@ -36,9 +36,9 @@ spec:
         - name: {{ . }}
           image: {{ required (print "set images." .) (index $.Values.images .) | quote }}
           env:
-            - { name: SPIFFE_ENDPOINT_SOCKET, value: "unix:///run/dstack/dstack.sock" }
             - { name: LISTEN_ADDRESS, value: "0.0.0.0:{{ $program.port }}" }
             - { name: PEER_ADDRESS, value: "{{ $program.peer }}:{{ index $.Values.programs $program.peer "port" }}" }
+            - { name: CALLER_APP_ID, value: "{{ include "appId" $program.peer }}" }
             - { name: PEER_APP_ID, value: "{{ include "appId" $program.peer }}" }
           readinessProbe:
             tcpSocket: { port: {{ $program.port }} }

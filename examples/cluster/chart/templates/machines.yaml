@@ -14,6 +14,7 @@ stringData:
     internal.address = "unix:/run/dstack/dstack.sock"
     internal-v0.enabled = false
     external.enabled = false
+    identity.directory = "/run/dstack/svid"
 
     [default.core]
     compose_file = "/etc/dstack/app-compose.json"
