@@ -1,5 +1,5 @@
 import { resolve } from 'node:path';
-import { agentAddress, explainFolder } from '../../../sdk/typescript/src/agent-address.js';
+import { agentAddress, explainFolder, isAwaited } from '../../../sdk/typescript/src/agent-address.js';
 import { AgentConnection } from '../../../sdk/typescript/src/agent-connection.js';
 import { DstackClient } from '../../../sdk/typescript/src/index.js';
 import { DstackError } from '../../../sdk/typescript/src/dstack-error.js';
@@ -106,6 +106,11 @@ function outage(error: unknown, { endpoint, developmentCommand, developmentSocke
   const cause = error instanceof Error && error.cause instanceof Error && 'code' in error.cause ? error.cause.code : '';
   if (cause === 'EACCES')
     return mend('Run as a user who may write to the socket.', `no permission to use ${socketPath}`);
+  if (isAwaited(address, String(cause)))
+    return mend(
+      'Read the log of the service dstack-agent, and check that it mounts the same volume.',
+      `no agent listens at ${socketPath}`,
+    );
   if (cause === 'ENOENT')
     return mend(
       developmentCommand !== null
