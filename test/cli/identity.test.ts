@@ -1,6 +1,6 @@
 // What `dstack status` and `dstack doctor` say about the certificate for mutual TLS.
 import { once } from 'node:events';
-import { readFileSync } from 'node:fs';
+import { readFileSync, writeFileSync } from 'node:fs';
 import { createServer } from 'node:https';
 import { join } from 'node:path';
 import { expect, it, onTestFinished } from 'vitest';
@@ -10,6 +10,7 @@ import { dstack } from '../support/bin/run-dstack.js';
 import { doctor, listening, site } from '../support/cli/doctor.js';
 import { eventually } from '../support/cluster/programs.js';
 import { IdentityFleet } from '../support/identity-fleet.js';
+import { runShown } from '../support/shown-command.js';
 import { TlsClient } from '../support/tls-client.js';
 import { agentDirectory, call, startAgent } from '../support/running-agent.js';
 
@@ -39,7 +40,11 @@ it('both show the identity, and fail from the first failed renewal until the nex
   await eventually(async () =>
     expect(await status(endpoint)).toMatchObject({ status: 1, row, json: { identity, ...refusal } }),
   );
-  expect(await examine()).toMatchObject({ status: 1, mend: { subject: 'identity', code: refusal.code } });
+  const examined = await examine();
+  expect(examined).toMatchObject({ status: 1, mend: { subject: 'identity', code: refusal.code } });
+  writeFileSync(at('kms.json'), JSON.stringify({ core: fleet.workspace.core }));
+  const [, advised = ''] = String(examined.mend?.remedy).split('`');
+  expect(await runShown(advised.replace(/<.*>/, 'kms.json'), at('.'))).toContain(app.composeHash.toString('hex'));
   await eventually(async () =>
     expect(await status(endpoint)).toMatchObject({ status: 1, json: { identity: null, ...refusal } }),
   );

@@ -20,7 +20,6 @@ import { DSTACK } from '../support/bin/command.js';
 import { CLOSED, doctor, site, vendors } from '../support/cli/doctor.js';
 import { configOf, createWorkspace, NOW, SEED, testApp, type Workspace } from '../support/development-kms.js';
 import { keyFor } from '../support/endings/vendors.js';
-import { IdentityFleet } from '../support/identity-fleet.js';
 import { temporaryFolder } from '../support/images/small-image.js';
 import { verified } from '../support/kms/callers.js';
 import { Replica } from '../support/kms/replica.js';
@@ -157,21 +156,6 @@ follows(['dstack kms refused'], 'the policy does not know the application', asyn
   await startAgent();
   const command = advised((await doctor({ config })).mend?.remedy, 'dstack kms refused');
   expect(await succeeds(command.replace(/<.*>/, `"${configFile(kms.workspace)}"`))).toContain('composeHashes');
-});
-
-follows(['dstack kms refused'], 'the KMS renews no SVID', async (advised) => {
-  const fleet = new IdentityFleet();
-  onTestFinished(() => fleet.stop());
-  await fleet.start(10);
-  const { app, dstackSock: endpoint } = await fleet.add('revoked');
-  fleet.revoke(app);
-  const at = (name: string): string => join(fleet.workspace.directory, name);
-  const mend = async () =>
-    (await doctor({ endpoint, collateral: at('collateral.json'), root: [at('tdx-root.pem')] })).mend;
-  await expect.poll(mend, { timeout: 60_000, interval: 1000 }).toMatchObject({ code: 'MEASUREMENT_NOT_FOUND' });
-  const command = advised((await mend())?.remedy, 'dstack kms refused');
-  const listed = await succeeds(command.replace(/<.*>/, `"${configFile(fleet.workspace)}"`));
-  expect(listed).toContain(app.composeHash.toString('hex'));
 });
 
 follows(['dstack policy allow'], 'an entry omits the platform on which it was served', async (advised) => {
