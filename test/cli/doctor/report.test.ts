@@ -73,7 +73,7 @@ it("has nothing of the compose file, the host's tokens or the credentials in add
     const printed = await doctor({ config, kmsUrl: kmsUrls, pccs: [pccs], report }, { environment: variables });
     const { text, attestation, checks } = read(report);
     expect(printed.text).not.toContain(`me:${SECRET}`);
-    expect(checks).toHaveLength(8);
+    expect(checks).toHaveLength(9);
     for (const form of [SECRET, hex(Buffer.from(SECRET)), 'localhost', at('')]) expect(text).not.toContain(form);
     expect(JSON.parse(decodeAttestation(Buffer.from(attestation, 'hex')).stack.config)).toEqual({
       os_image_hash: hex(IMAGE),
