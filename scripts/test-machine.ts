@@ -11,6 +11,6 @@ if (!existsSync('/dev/fuse')) kernelLacks('/dev/fuse, which the simulated device
 // These need the network, which the machines do not have.
 run('npm', 'run', '-s', 'container');
 for (const script of ['image', 'container']) run('npm', 'run', '-s', script, '--', '--lean');
-run('npm', 'run', '-s', 'container', '--', '--verifier');
+for (const build of ['--verifier', '--agent']) run('npm', 'run', '-s', 'container', '--', build);
 const vitest = ['node_modules/vitest/vitest.mjs', 'run', '--mode', 'machine'];
 process.exit(await runInSite([process.execPath, ...vitest, ...process.argv.slice(2)]));

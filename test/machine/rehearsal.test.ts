@@ -2,6 +2,8 @@ import { once } from 'node:events';
 import * as fc from 'fast-check';
 import { afterAll, beforeAll, describe, expect, it, vi } from 'vitest';
 import { asDelivered, environmentFileText } from '../../src/cli/dev/containers/environment-file.js';
+import { AGENT_SETTINGS } from '../../src/cli/shared/compose/agent-service.js';
+import { AGENT_VOLUMES, publishAgentService } from '../support/machine/agent-service.js';
 import { startLaptop } from '../support/machine/laptop.js';
 import type { Machine } from '../support/machine/machine.js';
 import { blocksOf, examplesOf, patternOf } from '../support/page.js';
@@ -74,6 +76,8 @@ describe('a rehearsal that stays', () => {
     const info = await ask('/Info');
     expect(await inWeb('sha256sum < /app-compose.json')).toContain(info['compose_hash']);
     expect((await ask('/GetQuote'))['quote']).toMatch(/^[0-9a-f]+$/);
+    expect(await ask('/GetToken?audience=a')).toMatchObject({ error: 'Service not found: GetToken' });
+    expect(output).toContain('serves no /attestation');
   });
 
   it('shows only the application’s containers on the agent’s page', async () => {
@@ -115,6 +119,59 @@ describe('a rehearsal that stays', () => {
     expect(await laptop.attempt('grep -rl größe .dstack-dev')).toMatchObject({ stdout: '' });
     await laptop.run('docker compose --project-name shop down');
   });
+});
+
+it('runs the container of our agent beside one that has only upstream’s calls', async () => {
+  const web = { image: 'node:26-slim', init: true, user: '65534', command: 'sleep infinity' };
+  const services = {
+    'dstack-agent': { ...(await publishAgentService(laptop)), configs: [{ source: 'agent', target: AGENT_SETTINGS }] },
+    web: { ...web, volumes: ['dstack:/run/dstack:ro'] },
+  };
+  const configs = { agent: { content: 'identity.directory = "/run/dstack/svid"' } };
+  await write('both/compose.yaml', JSON.stringify({ services, configs, volumes: AGENT_VOLUMES }));
+  let output = '';
+  const dev = laptop.spawn('cd both; echo $$ > ../pid; exec dstack dev --dir ~/both-dev --compose compose.yaml --up');
+  dev.stdout.on('data', (chunk: Buffer) => (output += chunk.toString()));
+  const patiently = (check: () => unknown): Promise<unknown> => vi.waitFor(check, { timeout: 60_000, interval: 500 });
+  await patiently(() => expect(output).toContain('\nready\n'));
+  const inShell = (command: string): Promise<string> => laptop.run(`cd both; . ~/both-dev/env; ${command}`);
+  const compose = `docker compose -p ${/docker compose -p (\S+) ps/.exec(output)?.[1]}`;
+  const ofImage = async (path: string): Promise<Record<string, string>> =>
+    JSON.parse(await inShell(`curl -sS --unix-socket "$DSTACK_SIMULATOR_ENDPOINT" 'http://localhost${path}'`));
+  const ofService = async (path: string): Promise<Record<string, string>> =>
+    JSON.parse(
+      await laptop.run(
+        `${compose} exec -T web node -e 'http.get({ socketPath: "/run/dstack/dstack.sock", path: "${path}" }, (r) => r.pipe(process.stdout))'`,
+      ),
+    );
+  const expectKeyAndIdentity = async (): Promise<string | undefined> => {
+    const [{ key }, { app_id: appId }] = await Promise.all([ofImage('/GetKey?path=a'), ofImage('/Info')]);
+    await patiently(async () => expect(await ofService('/GetKey?path=a'), output).toMatchObject({ key }));
+    const identity = { spiffe_id: expect.stringContaining(`/app/${appId}`) };
+    await patiently(async () => expect(await ofService('/GetSvid'), output).toMatchObject(identity));
+    expect(await ofService('/GetToken?audience=a')).toMatchObject(identity);
+    return key;
+  };
+
+  const key = await expectKeyAndIdentity();
+  await patiently(() => laptop.run(`${compose} exec -T web grep -q 'PRIVATE KEY' /run/dstack/svid/svid_key.pem`));
+  expect(await ofImage('/GetSvid')).toMatchObject({ error: 'Service not found: GetSvid' });
+  const verify = /dstack verify https:\/\/127.0.0.1:8091 .*/.exec(output)?.[0];
+  expect(await inShell(`dstack init >&2; ${verify}`)).toMatch(/^SIMULATED, application/);
+
+  // The running machine stays on its epoch, and so must a container that starts later.
+  await inShell('dstack policy register-root ~/both-dev/kms-keys/bootstrap-info.json --root-epoch 0');
+  await inShell('dstack policy app-epoch --app-id "$(jq -r .appId expect.json)" --to 1');
+  await laptop.run(`${compose} restart dstack-agent`);
+  expect(await expectKeyAndIdentity()).toBe(key);
+
+  output = '';
+  await laptop.run('echo >> both/compose.yaml');
+  await patiently(() => expect(output).toContain('web has started its containers'));
+  expect(await expectKeyAndIdentity()).not.toBe(key);
+  expect(await ofService('/GetKey?path=a&root_epoch=0&app_epoch=0')).toMatchObject({ key });
+  await Promise.all([once(dev, 'exit'), laptop.run('kill -INT "$(cat pid)"')]);
+  expect(await containers()).toBe('');
 });
 
 it('changes a value as the boot flow and the real systemd do', async () => {

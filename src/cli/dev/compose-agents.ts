@@ -17,7 +17,7 @@ import { freePort } from './free-port.js';
 import { readSettings as readGenerated, updateFile } from './generated-files.js';
 import { stepToKeys } from './next-steps.js';
 import { environmentFile, shellEnvironment, typed } from './shell.js';
-import type { Application, Workspace } from './workspace.js';
+import { agentAddress, type Application, type Workspace } from './workspace.js';
 
 export interface ComposeContext {
   readonly workspace: Workspace;
@@ -73,6 +73,13 @@ export class ComposeAgents {
   system(): System & { readonly applications: readonly Application[] } {
     const applications = [...this.#agents.values()].map(({ app: { compose: _compose, ...facts } }) => facts);
     return { ...this.#context.running.system, ...applications[0], applications };
+  }
+
+  /** `host:port` at which an agent of the first application serves `/attestation`; null if none does. */
+  attestationAddress(): string | null {
+    const { workspace, rehearsal } = this.#context;
+    if (rehearsal === undefined) return agentAddress(workspace);
+    return [...this.#projects.values()][0]?.attestationAddress ?? null;
   }
 
   /** Waits for the health checks of all containers. @throws Error unless every application runs */

@@ -17,7 +17,7 @@ import { readManifest, replaceFile, writeManifest } from '../shared/development/
 import { updateSettings } from './generated-files.js';
 import { developmentRoots, hasLeaked, leakedPinWarning, rootToPin } from '../shared/development/roots.js';
 import { publishedId, sharedIdWarnings, otherApplications } from './shared-ids.js';
-import { agentConfig, type Application, type Workspace } from './workspace.js';
+import { agentConfig, type Application, keysFileOf, type Workspace } from './workspace.js';
 
 /** An application of `--compose`, with a guest agent of its own. */
 export interface ComposeApplication extends Application {
@@ -27,6 +27,10 @@ export interface ComposeApplication extends Application {
   readonly folder: string;
   readonly agentSocket: string;
   readonly tappdSocket: string;
+  /** With `--up`: opens sealed files, as the boot flow of a guest does. No container gets it. */
+  readonly bootSocket: string;
+  /** With `--up`: the agent writes it once it has keys. */
+  readonly keysFile: string;
   readonly agentUrl: string;
   readonly compose: AppCompose;
   /** Name of the Compose project of `--up`. */
@@ -58,14 +62,22 @@ export function deploy(
   // Never the name of a project that the user started, whose containers `--remove-orphans` would remove.
   const composeProject = `dstack-dev-${name.toLowerCase()}-${hex(sha256(folder)).slice(0, 6)}`;
   const config = agentConfig({ ...workspace, agentPort, paths }, appId);
+  const ofBoot = { bootSocket: join(folder, 'boot.sock'), keysFile: keysFileOf(paths) };
   const ofGuest = engine && {
-    default: { core: { docker_socket: engine.socket, simulator: { compose_project: composeProject } } },
-    // As in deploy/image/dstack-guest-agent.toml.
-    internal: { get_quote_encoding: 'hex' },
+    default: {
+      core: {
+        docker_socket: engine.socket,
+        simulator: { compose_project: composeProject, upstream_release: '0.6.4' },
+        // Each boot asks the KMS, although the last one has left a file.
+        provisioning: { source: 'kms', write_keys_file: true },
+      },
+    },
+    sockets: [{ address: `unix:${ofBoot.bootSocket}`, mode: '0600', methods: ['OpenSealedEnv'] }],
   };
   updateSettings(directory, join(folder, 'dstack.toml'), mergeDocuments(config, ofGuest ?? {}), 0o600);
-  const agentUrl = `https://127.0.0.1:${agentPort}`;
-  return { file, name, folder, appId, composeHash: hex(compose.hash), agentUrl, ...sockets, compose, composeProject };
+  const agentUrl = `${engine === undefined ? 'https' : 'http'}://127.0.0.1:${agentPort}`;
+  const composeHash = hex(compose.hash);
+  return { file, name, folder, appId, composeHash, agentUrl, ...sockets, ...ofBoot, compose, composeProject };
 }
 
 /** Reads an application's file, and gives a Docker Compose file its pin. @throws Error unless it pins this KMS */

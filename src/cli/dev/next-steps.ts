@@ -13,13 +13,15 @@ import { imageOf } from './platforms.js';
 import type { Refusal } from './responses.js';
 import { developmentRoots, hasLeaked } from '../shared/development/roots.js';
 import { environmentFile, typed } from './shell.js';
-import type { Application, Workspace } from './workspace.js';
+import { agentAddress, type Application, type Workspace } from './workspace.js';
 
 const USUAL_SOCKET = '/var/run/dstack.sock';
+const NO_ATTESTATION =
+  'The agent of a stock OS image serves no /attestation. The service dstack-agent does: see docs/guides/agent-container.md.';
 
-function verifyCommand({ platform, agentPort }: Workspace, expectFile: string): string {
+function verifyCommand({ platform }: Workspace, address: string, expectFile: string): string {
   const accept = ACCEPTED[platform] === undefined ? '' : ` --accept ${ACCEPTED[platform].join()}`;
-  return `  dstack verify https://127.0.0.1:${agentPort}${accept} --expect ${expectFile} --dev`;
+  return `  dstack verify https://${address}${accept} --expect ${expectFile} --dev`;
 }
 
 /**
@@ -43,7 +45,7 @@ export function newcomerLines(
     '  dstack key get my-api-key',
     '  dstack info',
     ...(chainUrl === undefined ? [] : [`  dstack chain check --config ${typed(paths.kmsConfig)} --app-id ${appId}`]),
-    verifyCommand(workspace, typed(expectFileOf(workspace))),
+    verifyCommand(workspace, agentAddress(workspace), typed(expectFileOf(workspace))),
     `  curl -K ${typed(curlOptionsFile(workspace, 'app'))} '${kmsUrl}/prpc/getKey?json' -d '{"name":"my-api-key"}'`,
     `The KMS is on port ${kmsPort}, and the guest agent has a page at http://127.0.0.1:${agentPort}/`,
     `For programs that expect ${USUAL_SOCKET}: ${sudo}ln -s ${typed(agentSocket)} ${USUAL_SOCKET}`,
@@ -63,13 +65,16 @@ export function fleetLines({ directory }: Workspace): string[] {
   ];
 }
 
-/** The same with `--compose`. */
+/** The same with `--compose`. @param address `host:port` of the agent that serves `/attestation`; null if none does */
 export function composeLines(
   workspace: Workspace,
   [file = '']: readonly string[],
   rehearsal: Rehearsal | undefined,
+  address: string | null,
 ): string[] {
   const { platform, directory, kmsPort } = workspace;
+  // An enclave measures its image, and nothing else that `dstack init` expects.
+  const expectFile = platform === 'nitro' ? typed(expectFileOf(workspace)) : 'expect.json';
   const secrets = rehearsal?.secretsFile === undefined ? secretsBeside(file) : undefined;
   const run = `  dstack run --key MY_KEY=my-key${secrets === undefined ? '' : ' --sealed-env .sealed-env'} -- printenv MY_KEY`;
   return [
@@ -79,9 +84,9 @@ export function composeLines(
     '  dstack init',
     ...(secrets === undefined ? [] : [`  dstack env seal ${secrets}`]),
     ...(rehearsal === undefined ? [run] : []),
-    // An enclave measures its image, and nothing else that `dstack init` expects.
-    verifyCommand(workspace, platform === 'nitro' ? typed(expectFileOf(workspace)) : 'expect.json'),
+    ...(address === null ? [] : [verifyCommand(workspace, address, expectFile)]),
     '',
+    ...(address === null ? [NO_ATTESTATION] : []),
     rehearsal === undefined
       ? 'No containers are started without --up. Saving a file restarts its agent, with the same application id and keys.'
       : 'Saving a Compose file or its secrets boots its application again, with the same id, keys and volumes.',

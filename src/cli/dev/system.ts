@@ -19,7 +19,7 @@ import { listens } from './responses.js';
 import { environmentFile, shellEnvironment, typed } from './shell.js';
 import type { UserCommand } from './user-command.js';
 import { serveVerifierPage } from './verifier-page.js';
-import { createWorkspace, type SystemChain, type Workspace } from './workspace.js';
+import { agentAddress, createWorkspace, type SystemChain, type Workspace } from './workspace.js';
 
 /** Settings by which `dstack dev` finds and registers its services, with the option that chooses each. */
 const FIXED_SETTINGS: Readonly<Record<string, Readonly<Record<string, string>>>> = {
@@ -101,12 +101,13 @@ export async function runSystem(run: DevelopmentRun, stopped: Promise<void>): Pr
         run.started();
         return Promise.race([command.run(system(), say), watch()]);
       }
-      const page = await serveVerifierPage(running.system, workspace);
+      const address = agents === undefined ? agentAddress(workspace) : agents.attestationAddress();
+      const page = address === null ? null : await serveVerifierPage(running.system, workspace, address);
       run.started();
       const { startsAnew = false } = run;
       const steps = withAgent
         ? newcomerLines(system(), workspace, startsAnew)
-        : composeLines(workspace, compose.files, compose.rehearsal);
+        : composeLines(workspace, compose.files, compose.rehearsal, address);
       for (const line of replicas === undefined ? steps : fleetLines(workspace)) say(line);
       if (page !== null) say(`Verify the application in a browser: ${page}`);
       const keys = startsAnew ? 'the next --onboard replaces its keys' : `its keys stay in ${typed(directory)}`;

@@ -35,12 +35,13 @@ type Answer = readonly [status: number, type: string, body: string];
 
 /**
  * Serves that copy on a free port of the loopback interface, until this process ends.
+ * @param address `host:port` of the agent that serves `/attestation`
  * @returns its address; null in a build without the page, and on GCP, where the page knows only Google's real firmware
  */
-export async function serveVerifierPage(system: System, workspace: Workspace): Promise<string | null> {
+export async function serveVerifierPage(system: System, workspace: Workspace, address: string): Promise<string | null> {
   const page = join(packageFolder(), 'dist/verifier-page/index.html');
   if (workspace.platform === 'gcp-tdx' || !existsSync(page)) return null;
-  const agent = httpClient(`http://127.0.0.1:${workspace.agentPort}`);
+  const agent = httpClient(`http://${address}`);
   const answer = async ({ url = '', headers }: IncomingMessage): Promise<Answer> => {
     // Another name is that of a site which points it at this machine.
     if (!/^(127\.0\.0\.1|localhost)(:\d+)?$/.test(headers.host ?? ''))

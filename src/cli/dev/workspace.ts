@@ -247,6 +247,11 @@ function kmsConfig({ directory, platform, kmsPort, paths, chain }: Workspace): R
   };
 }
 
+/** `host:port` of the agent's public listener. */
+export const agentAddress = ({ agentPort }: Workspace): string => `127.0.0.1:${agentPort}`;
+
+export const keysFileOf = ({ compose }: Workspace['paths']): string => join(dirname(compose), 'appkeys.json');
+
 export function agentConfig(
   { directory, platform, gpus, seed, agentPort, paths }: Workspace,
   appId = readManifest(directory).appId,
@@ -255,7 +260,7 @@ export function agentConfig(
     default: {
       log_level: 'warn',
       core: {
-        keys_file: join(dirname(paths.compose), 'appkeys.json'),
+        keys_file: keysFileOf(paths),
         compose_file: paths.compose,
         sys_config_file: join(directory, 'agent', 'sys-config.json'),
         platform: 'development',

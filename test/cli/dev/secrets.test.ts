@@ -16,7 +16,7 @@ it('starts no containers with values that a machine would refuse', async () => {
 
 it('names a sealed file that the agent does not open', async () => {
   const p = await project({ '.sealed-env': 'for another KMS' });
-  const agentSocket = await listening((_request, out) => out.writeHead(400).end('{"error":"no"}'), p.at('agent.sock'));
-  const app = { file: p.at('compose.yaml'), agentSocket } as ComposeApplication;
+  const bootSocket = await listening((_request, out) => out.writeHead(400).end('{"error":"no"}'), p.at('agent.sock'));
+  const app = { file: p.at('compose.yaml'), bootSocket } as ComposeApplication;
   await expect(openSecrets(app)).rejects.toThrow('.sealed-env does not open here');
 });

@@ -11,6 +11,7 @@ import type { Variables } from '../../../lib/crypto/sealed-env/variables.js';
 import { readNamed } from '../../run-command.js';
 import type { System } from '../bring-up.js';
 import type { ComposeApplication } from '../compose-application.js';
+import { AgentService } from './agent-service.js';
 import { docker, dockerAfterDeath, type DockerCall, type Engine } from './engine.js';
 import { asDelivered } from './environment-file.js';
 import { GuestFiles } from './guest-files.js';
@@ -44,6 +45,7 @@ export class ComposeProject {
   readonly name: string;
   readonly #rehearsal: Rehearsal;
   readonly #guest: GuestFiles;
+  readonly #agentService: AgentService;
   readonly #say: (line: string) => void;
   /** Ends the commands of the present boot. */
   #boot = new AbortController();
@@ -56,6 +58,7 @@ export class ComposeProject {
     this.name = app.composeProject;
     this.#rehearsal = rehearsal;
     this.#guest = new GuestFiles(join(app.folder, 'guest'), rehearsal.engine.socket);
+    this.#agentService = new AgentService(this.#guest, join(app.folder, 'relay.sock'), rehearsal.engine);
     this.#say = say;
     this.#cancelRemoval = rehearsal.isTemporary ? dockerAfterDeath(this.#words(this.#down()), app.folder) : null;
   }
@@ -76,7 +79,8 @@ export class ComposeProject {
     this.#variables = variables;
     const guest = this.#guest;
     await this.#clear(false);
-    guest.write(app, text, join(system.directory, 'agent', 'sys-config.json'), secrets);
+    const sysConfigFile = join(system.directory, 'agent', 'sys-config.json');
+    guest.write(app, text, sysConfigFile, secrets);
     const env = composeEnvironment(asDelivered(variables), allowedNames(app.compose.allowedEnvs));
     const files = ['--project-directory', guest.workFolder, '--file', guest.composeFile];
     const override = (name: string, content: string): void => {
@@ -87,6 +91,7 @@ export class ComposeProject {
     const model = await this.#compose([...files, 'config', '--format', 'json'], { env, signal });
     override('mounts.yaml', mountOverride(JSON.parse(model), guest));
     override('images.yaml', imageOverride(JSON.parse(model)));
+    override('agent.yaml', await this.#agentService.prepare(JSON.parse(model), system, sysConfigFile, signal));
     const since = new Date().toISOString();
     const onLine = (line: string): void => {
       // Compose erases lines even where there is no terminal, and reports that it was cancelled.
@@ -99,6 +104,11 @@ export class ComposeProject {
       // After a failure too: the container that others waited for says why.
       this.#compose(['logs', '--follow', '--since', since], shown).catch(() => undefined);
     }
+  }
+
+  /** `host:port` on this machine at which the service `dstack-agent` serves `/attestation`; null if nowhere. */
+  get attestationAddress(): string | null {
+    return this.#agentService.address;
   }
 
   /** Waits until every health check has a result. @throws Error for a container that is unhealthy or has failed */
@@ -114,7 +124,7 @@ export class ComposeProject {
   async stop(): Promise<void> {
     this.#boot.abort();
     await Promise.allSettled(this.#commands.splice(0));
-    await this.#compose(['stop']);
+    await this.#compose(['stop']).finally(() => this.#agentService.stop());
   }
 
   async remove(): Promise<void> {

@@ -22,6 +22,8 @@ const OF_THE_SYSTEM =
 /** The folder of /dstack that outlives a boot. */
 const DATA_DISK = 'persistent';
 
+export const KEYS_FILE = '.appkeys.json';
+
 const FOLDERS = {
   dstack: 0o755,
   'dstack/.host-shared': 0o755,
@@ -35,12 +37,15 @@ export class GuestFiles {
   /** Where a guest runs Compose. */
   readonly workFolder: string;
   readonly composeFile: string;
+  /** The host's files, and those that the boot flow adds. */
+  readonly sharedFolder: string;
   readonly #engineSocket: string;
 
   constructor(root: string, engineSocket: string) {
     this.root = root;
     this.workFolder = join(root, 'dstack');
     this.composeFile = join(this.workFolder, 'docker-compose.yaml');
+    this.sharedFolder = join(this.workFolder, '.host-shared');
     this.#engineSocket = engineSocket;
   }
 
@@ -56,7 +61,6 @@ export class GuestFiles {
 
   /** Lays out the files of one boot (notes/attestation.md section A.7), once the agent listens. */
   write(app: ComposeApplication, composeText: string, sysConfigFile: string, secrets: Secrets | null): void {
-    const shared = join(this.workFolder, '.host-shared');
     // The modes are a guest's, whatever the user's umask is.
     for (const [path, mode] of Object.entries(FOLDERS)) {
       if (mkdirSync(join(this.root, path), { recursive: true }) !== undefined) chmodSync(join(this.root, path), mode);
@@ -67,11 +71,12 @@ export class GuestFiles {
       '.sys-config.json': readFileSync(sysConfigFile),
       '.instance_info': JSON.stringify({ app_id: app.appId }),
       '.user-config': '',
+      [KEYS_FILE]: readFileSync(app.keysFile),
       '.decrypted-env': environmentFileText(variables),
       '.decrypted-env.json': JSON.stringify(Object.fromEntries(variables)),
       ...(secrets === null ? {} : { [secrets.name]: secrets.sealed }),
     };
-    for (const [name, content] of Object.entries(files)) writeReadable(join(shared, name), content);
+    for (const [name, content] of Object.entries(files)) writeReadable(join(this.sharedFolder, name), content);
     symlinkSync('.host-shared/app-compose.json', join(this.workFolder, 'app-compose.json'));
     symlinkSync('.host-shared/.user-config', join(this.workFolder, 'user_config'));
     writeReadable(this.composeFile, composeText);
@@ -99,7 +104,7 @@ export class GuestFiles {
 
 const namesIn = (folder: string): string[] => (existsSync(folder) ? readdirSync(folder) : []);
 
-function writeReadable(path: string, content: string | Uint8Array): void {
+export function writeReadable(path: string, content: string | Uint8Array): void {
   writeFileSync(path, content);
   chmodSync(path, 0o644);
 }

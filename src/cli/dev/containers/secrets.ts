@@ -56,7 +56,7 @@ export async function sealSecrets(
 }
 
 /** Has the agent open the sealed file beside the Compose file. Null if there is none. */
-export async function openSecrets({ file, agentSocket, compose }: ComposeApplication): Promise<Secrets | null> {
+export async function openSecrets({ file, bootSocket, compose }: ComposeApplication): Promise<Secrets | null> {
   const path = secretFiles(file, undefined).find((candidate) => existsSync(candidate));
   if (path === undefined) {
     readNamed('a start without secrets', () => checkValues(new Map(), compose.allowedEnvs));
@@ -64,7 +64,7 @@ export async function openSecrets({ file, agentSocket, compose }: ComposeApplica
   }
   try {
     const sealed = readWholeFileSync(path, MAX_ENVELOPE_BYTES);
-    const response = await new AgentConnection(agentSocket, {}).call('/OpenSealedEnv', { sealed_env: hex(sealed) });
+    const response = await new AgentConnection(bootSocket, {}).call('/OpenSealedEnv', { sealed_env: hex(sealed) });
     const entries = response.answers('env').map((entry) => [entry.text('key'), entry.text('value', '')] as const);
     return { name: basename(path), sealed, variables: new Map(entries) };
   } catch (cause) {
