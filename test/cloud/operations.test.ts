@@ -1,5 +1,6 @@
 import { afterAll, beforeAll, describe, expect, it } from 'vitest';
 import { A_KEY, OPERATIONS, Operator, RECOVERY } from '../support/cloud-guide/operator.js';
+import { callAgent, IMAGE_SOCKET, SERVICE_SOCKET } from '../support/machine/agent-service.js';
 
 const NOT_LISTED = { error: expect.stringContaining('Compose hash not allowed') };
 
@@ -78,6 +79,14 @@ describe('operating a KMS in the cloud', () => {
     expect(after).toEqual({ web: A_KEY, signer: A_KEY });
     expect([after.web, after.signer]).not.toContainEqual(keys.web);
     expect([after.web, after.signer]).not.toContainEqual(keys.signer);
+    const { guest } = operator.cloud.google.instance('web');
+    const getKey = (socket: string, epochs = {}) =>
+      callAgent(guest, socket, 'GetKey', { path: 'my-api-key', ...epochs });
+    await expect.poll(() => getKey(SERVICE_SOCKET), { timeout: 60_000 }).toMatchObject(after.web as object);
+    const earlier = { root_epoch: 0, app_epoch: 0 };
+    expect(await getKey(SERVICE_SOCKET, earlier)).toMatchObject(keys.web as object);
+    // Upstream's agent does not know these fields.
+    expect(await getKey(IMAGE_SOCKET, earlier)).toMatchObject(after.web as object);
     keys = after;
   });
 
@@ -123,7 +132,7 @@ describe('operating a KMS in the cloud', () => {
     const [, , register = '', deploy = ''] = operator.commands(OPERATIONS, 'Upgrade an application');
     await rounds.take(register.replace('web-2', 'web-secret'));
     await run(deploy);
-    expect(await cloud.google.instance('web').guest.run('docker exec $(docker ps -q) printenv TOKEN')).toBe(
+    expect(await cloud.google.instance('web').guest.run('docker exec dstack-web-1 printenv TOKEN')).toBe(
       'correct-horse',
     );
   });

@@ -1,6 +1,7 @@
 import { afterAll, beforeAll, describe, expect, it } from 'vitest';
 import { A_KEY, OPERATIONS, Operator, RECOVERY, SET_UP } from '../support/cloud-guide/operator.js';
 import { Thief } from '../support/cloud-guide/thief.js';
+import { SERVICE_SOCKET } from '../support/machine/agent-service.js';
 
 const REFUSED = { error: expect.any(String) };
 
@@ -101,7 +102,7 @@ describe('recovering a KMS in the cloud', () => {
     expect(await cloud.keyOf('web')).toEqual({ error: expect.stringContaining('Compose hash not allowed') });
     await operator.follow(OPERATIONS, '5. Move the applications', 'If your KMS has no backup');
     await operator.follow(OPERATIONS, 'Retire a KMS', 'Google has moved a replica', { 'OLD=kms-1': 'OLD=kms-4' });
-    const earlier = `curl -sS --unix-socket /var/run/dstack.sock 'http://localhost/GetKey?path=my-api-key&root_epoch=0&app_epoch=0'`;
+    const earlier = `curl -sS --retry 30 --retry-delay 1 --retry-all-errors --unix-socket ${SERVICE_SOCKET} 'http://localhost/GetKey?path=my-api-key&root_epoch=0&app_epoch=0'`;
     const askForLeakedKey = async () => JSON.parse(await cloud.google.instance('web').guest.run(earlier)) as object;
     expect(await askForLeakedKey()).toMatchObject(keys.web as object);
     await operator.follow(RECOVERY, '4. Leave the leaked root', "One application's keys have leaked");

@@ -149,17 +149,18 @@ describe('production', () => {
       expect(kept).toBe(hash);
     });
 
-    it('it keeps its key, its secret and its disk on another OS image', async () => {
+    it('it keeps its key, its secret and its disk on an OS image with our agent', async () => {
       vmm.release = '0.6';
-      const builder = await production.terminal('~', { 'dstack-0.6.4': 'dstack-0.6.1' });
+      const builder = await production.terminal('~', { 'dstack-0.6.4': 'own-0.6.1' });
       production.write('vmm.sh', await owner.run('declare -f vmm'));
       await builder.run('. ~/vmm.sh; cd ~/signer');
       const guest = vmm.guest('signer');
       await guest.run('echo kept >/dstack/persistent/note');
-      const early = await builder.run(`jq '.image = "dstack-0.6.1"' vm-id.json | vmm UpdateVm || true`);
+      const early = await builder.run(`jq '.image = "own-0.6.1"' vm-id.json | vmm UpdateVm || true`);
       expect(early).toContain('vm should be stopped before resize');
       await builder.follow('docs/guides/os-image.md');
-      expect(guest.deployment.image).toBe('dstack-0.6.1');
+      expect(guest.deployment.image).toBe('own-0.6.1');
+      expect(await guest.run('curl -fsS http://localhost:8090/attestation')).toContain(guest.deployment.appId);
       expect(await sign(`https://${guest.hostname}:8443`, 'correct horse')).toBe(mac);
       expect(await guest.run('cat /dstack/persistent/note')).toBe('kept');
     });
@@ -223,12 +224,12 @@ describe('production', () => {
         production.write('values/docker-compose.yaml', JSON.stringify({ services }));
         production.write('values/.env', `PLAIN="a \\"b\\" 'c' $d \`e\` #f ü"\nLINES='one\ntwo'\nSLASHES='a\\\\b'\n`);
         await operator.run(pinImage(image));
-        await init('dstack-0.6.1');
+        await init('own-0.6.1');
         await operator.run(`dstack env seal --kms-url ${KMS_URL} && dstack env seal --legacy --kms-url ${KMS_URL}`);
         const sealed = await operator.run('jq -Rs . .sealed-env');
         await deploy(
           'values',
-          'dstack-0.6.1',
+          'own-0.6.1',
           `{encrypted_env: "${await hexOf('.encrypted-env')}", user_config: ${sealed}}`,
         );
       });

@@ -1,5 +1,12 @@
 import { createHmac } from 'node:crypto';
 import { afterAll, beforeAll, describe, expect, it, vi } from 'vitest';
+import {
+  AGENT_VOLUMES,
+  callAgent,
+  IMAGE_SOCKET,
+  publishAgentService,
+  SERVICE_SOCKET,
+} from '../support/machine/agent-service.js';
 import type { Guest } from '../support/machine/guest.js';
 import { CHECKOUT } from '../support/machine/laptop.js';
 import { OS_IMAGES } from '../support/machine/os-images.js';
@@ -30,9 +37,12 @@ const DISK_SERVICE = JSON.stringify({
 });
 
 /** The first call of the API reference, on the socket that it mounts. */
-async function keyOf(guest: Guest, epochs = {}): Promise<string> {
-  const call = `curl -sS --unix-socket /var/run/dstack.sock http://localhost/GetKey -d '${JSON.stringify({ path: 'my-api-key', ...epochs })}'`;
-  return guest.run(`${call} | jq -er .key`);
+async function keyOf(guest: Guest, socket = IMAGE_SOCKET, epochs = {}): Promise<string> {
+  return String((await callAgent(guest, socket, 'GetKey', { path: 'my-api-key', ...epochs }))['key']);
+}
+
+async function expectSameKeyFromService(guest: Guest): Promise<void> {
+  await expect.poll(() => keyOf(guest, SERVICE_SOCKET), { timeout: 60_000 }).toBe(await keyOf(guest));
 }
 
 const macWith = (key: string): string => createHmac('sha256', Buffer.from(key, 'hex')).update('hello').digest('hex');
@@ -97,12 +107,17 @@ describe('the main job', () => {
     await guest.run('echo kept >/dstack/persistent/note; touch /run/lost');
     await owner.run(`sed -i 's/GREETING: .*/GREETING: welcome/' docker-compose.yaml; cp expect.json first.json`);
     await owner.run(`echo '  disk: ${DISK_SERVICE}' >>docker-compose.yaml && ${pinImage('busybox')}`);
+    const agent = JSON.stringify(await publishAgentService(production.laptop));
+    await owner.run(
+      `printf '%s\\n' '  dstack-agent: ${agent}' 'volumes: ${JSON.stringify(AGENT_VOLUMES)}' >>docker-compose.yaml`,
+    );
 
     await owner.follow(DEPLOYING, { from: 'Upgrade' });
 
     expect(await guest.run('cat /dstack/persistent/note; test ! -e /run/lost')).toBe('kept');
     expect(await keyOf(guest)).toBe(key);
     expect(JSON.parse(await sign('correct horse'))).toEqual({ mac: macWith(key) });
+    await expectSameKeyFromService(guest);
     expect(await greeting()).toBe('welcome');
     expect(guest.deployment.kmsUrls).toHaveLength(2);
     const asBefore = `dstack verify "https://$DOMAIN" --expect first.json --accept simulated ${VENDOR_OPTIONS} >/dev/null; echo $?`;
@@ -190,7 +205,8 @@ describe('the main job', () => {
       await owner.follow(ROTATING, { from: 'The move on a dstack host', to: 'Finish the move' });
       await expectNotesThroughGateway('signer');
       expect(await keyOf(vmm.guest('signer'))).not.toBe(key);
-      expect(await keyOf(vmm.guest('signer'), { root_epoch: 0, app_epoch: 0 })).toBe(key);
+      await expectSameKeyFromService(vmm.guest('signer'));
+      expect(await keyOf(vmm.guest('signer'), SERVICE_SOCKET, { root_epoch: 0, app_epoch: 0 })).toBe(key);
       await registerBoth('renewed');
     });
 

@@ -1,5 +1,6 @@
 import { randomBytes } from 'node:crypto';
 import { afterAll, beforeAll, describe, expect, it } from 'vitest';
+import { AGENT_VOLUMES, publishAgentService } from '../support/machine/agent-service.js';
 import { IMAGE_URL } from '../support/machine/front.js';
 import { LOCAL_KEY_PROVIDER } from '../support/machine/guest/launch.js';
 import { CHECKOUT } from '../support/machine/laptop.js';
@@ -7,7 +8,6 @@ import { OS_IMAGES } from '../support/machine/os-images.js';
 import { Production, type Terminal } from '../support/machine/production.js';
 import { VENDOR_FOLDER, VENDOR_SETTINGS } from '../support/machine/vendors.js';
 import { VMM_TOKEN } from '../support/machine/vmm.js';
-import { pinImage } from '../support/machine/pin-image.js';
 
 const PAGE = 'docs/guides/verifier-service.md';
 const { hash } = OS_IMAGES['dstack-0.5.11'];
@@ -35,21 +35,20 @@ describe('the container of the Verifier', () => {
     await production.start();
     operator = await production.terminal(CHECKOUT);
     // The evidence of this guest does not describe its OS image, so the service must download and store the image.
-    production.write(
-      'docker-compose.yaml',
-      JSON.stringify({ services: { app: { image: 'busybox', command: ['true'] } } }),
-    );
+    const services = { 'dstack-agent': await publishAgentService(production.laptop) };
+    production.write('docker-compose.yaml', JSON.stringify({ services, volumes: AGENT_VOLUMES }));
     production.write(
       'dstack-app.toml',
       `key_provider = "local"\nkey_provider_id = "${LOCAL_KEY_PROVIDER}"\nno_instance_id = true\nstorage_fs = "ext4"\n`,
     );
     // That OS image reads the pin only as the VMM of its own release writes it.
     production.vmm.release = '0.5';
-    await operator.run(`(cd; ${pinImage('busybox')} && dstack init --os-image ${hash})`);
+    await operator.run(`(cd; dstack init --os-image ${hash})`);
     const machine = JSON.stringify({ name: 'app', image: 'dstack-0.5.11', vcpu: 2, memory: 2048 });
     await operator.run(`jq -Rs '{compose_file: .} + ${machine}' ~/app-compose.json |
       curl -fsS -H 'Authorization: Bearer ${VMM_TOKEN}' --data-binary @- '${production.vmm.url}/prpc/CreateVm?json'`);
-    application = `http://${production.vmm.guest('app').hostname}:8090`;
+    application = `http://${production.vmm.guest('app').hostname}:8091`;
+    await operator.run(`curl -fs --retry 60 --retry-delay 1 --retry-all-errors ${application}/health`);
   });
   afterAll(() => production.stop());
 
@@ -65,7 +64,6 @@ describe('the container of the Verifier', () => {
   it('gives a strict verdict, and keeps the OS image in its volume', async () => {
     const override = JSON.stringify({ services: { verifier: SIMULATED_VENDORS } });
     await operator.run(`echo '${override}' >docker-compose.override.yaml && docker compose up --detach && ${WAIT}`);
-    // This guest serves plain HTTP, which the guide's programs refuse.
     const challenge = randomBytes(32).toString('hex');
     const request = `{evidence_text: ., challenge: "${challenge}", expect_file: $expect, accept: ["simulated"]}`;
     const summary = await operator.run(`curl -fsS '${application}/attestation?challenge=${challenge}' |

@@ -3,6 +3,7 @@ import { readFileSync } from 'node:fs';
 import { generateX25519Identity, identityToRecipient } from 'age-encryption';
 import { expect } from 'vitest';
 import type { ContractGeneration } from '../../../src/cli/dev/chain/development-chain.js';
+import { agentDigest } from '../machine/agent-service.js';
 import { Cloud } from '../machine/cloud/cloud.js';
 import { CHECKOUT } from '../machine/laptop.js';
 import type { OsImageName } from '../machine/os-images.js';
@@ -38,6 +39,8 @@ export class Operator {
   readonly rounds: Rounds;
   readonly #guide: string;
   readonly #image: OsImageName;
+  /** The digest of the agent's image, once step 1 has printed it. */
+  #published: Own = {};
 
   private constructor(cloud: Cloud, { run }: Terminal, { release = '.', image = GUIDE_IMAGE }: Choices) {
     this.#guide = `${release}/${SET_UP}`;
@@ -64,7 +67,7 @@ export class Operator {
   /** Runs those commands, with a round for each that needs one, and writes the files that the page shows. */
   async follow(page: string, from: string, to?: string, own: Own = {}): Promise<void> {
     const replaced = (text: string): string =>
-      Object.entries({ GENUINE: 'SIMULATED', ...own }).reduce(
+      Object.entries({ GENUINE: 'SIMULATED', ...this.#published, ...own }).reduce(
         (all, [word, value]) => all.replaceAll(word, value),
         text,
       );
@@ -106,6 +109,10 @@ export class Operator {
       'sha256:<digest>': '$(skopeo inspect --format {{.Digest}} docker://registry.example.com/dstack-kms:1-lean)',
       ...Object.fromEntries([...'ABC'].map((name) => [`<API key of provider ${name}>`, `${variables[`${name}_KEY`]}`])),
     });
+
+    // The guide of dstack-node 0.7.0 has no such image.
+    if (this.#guide === `./${SET_UP}`)
+      this.#published = { "sha256:<digest of the agent's image>": await agentDigest(cloud.laptop) };
 
     const values: Record<string, string> = { '<project number>': PROJECT, '<domain>': 'example.com', 8453: CHAIN_ID };
     for (const name of HOLDERS) {

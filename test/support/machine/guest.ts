@@ -6,6 +6,7 @@ import { tmpdir } from 'node:os';
 import { basename, dirname, join, resolve } from 'node:path';
 import { stringify } from 'smol-toml';
 import { configDigestV2 } from '../../../src/attestation/launch/config-id.js';
+import { agentTrustFiles } from './agent-service.js';
 import { GATEWAY_URL } from './gateway.js';
 import { GATEWAY_CERTIFICATE, type Launch, LAUNCH_FILE, TO_HOST, TUNNEL_KEY } from './guest/launch.js';
 import { type Host, newHost } from './host.js';
@@ -33,7 +34,7 @@ export interface Deployment extends Shape {
   readonly sharedDisk?: Readonly<Record<string, Uint8Array>>;
 }
 
-/** A dstack guest on simulated hardware, with the agent of `npm run image -- --lean`. */
+/** A dstack guest on simulated hardware, with the agent of `npm run image -- --lean`, usually as a stand-in for upstream's. */
 export class Guest extends Machine {
   readonly deployment: Deployment;
   /** Where it boots next. */
@@ -91,10 +92,11 @@ export class Guest extends Machine {
     const image = OS_IMAGES[imageName];
     const { written, measured } = vmConfigs(image, this.deployment, this.host.qemu);
     const { mrConfigId, document } = this.#configId();
-    const { platform, release, hash: imageHash } = image;
+    const { platform, release, agent, hash: imageHash } = image;
     const launch: Launch = {
       platform,
       release,
+      agent,
       imageHash,
       measured,
       mrConfigId: mrConfigId.toString('hex'),
@@ -102,7 +104,8 @@ export class Guest extends Machine {
       vtpm: this.#vtpm,
       firmware: this.firmware,
     };
-    this.#write('launch', { [basename(LAUNCH_FILE)]: JSON.stringify(launch) });
+    const trust = agentTrustFiles(composeFile, dirname(LAUNCH_FILE));
+    this.#write('launch', { [basename(LAUNCH_FILE)]: JSON.stringify(launch), ...trust });
     const fromVmm = {
       'app-compose.json': composeFile,
       '.sys-config.json': JSON.stringify({

@@ -3,7 +3,7 @@ import { hashOf, type ImageFiles, published, SMALL_IMAGE } from '../images/small
 import { kernelImageOf, type Launch } from './guest/launch.js';
 
 /** An OS image as its publisher ships it. Its files are too small to boot, but are measured like real ones. */
-export interface OsImage extends Pick<Launch, 'platform' | 'release'> {
+export interface OsImage extends Pick<Launch, 'platform' | 'release' | 'agent'> {
   readonly hash: string;
   readonly files: ImageFiles;
 }
@@ -25,23 +25,25 @@ function initrdOf(version: string): ImageFiles {
   };
 }
 
-function tdxImage(version: string, release: Launch['release']): OsImage {
+function tdxImage(version: string, release: Launch['release'], agent: Launch['agent'] = 'upstream'): OsImage {
   const metadata = JSON.parse(new TextDecoder().decode(SMALL_IMAGE['metadata.json'])) as object;
   const text = JSON.stringify({ ...metadata, version, ...(release === '0.6.4' && { sealed_env: true }) });
   const files = published({ ...SMALL_IMAGE, ...initrdOf(version), 'metadata.json': Buffer.from(text) });
-  return { platform: 'tdx', release, hash: hashOf(files), files };
+  return { platform: 'tdx', release, agent, hash: hashOf(files), files };
 }
 
 /** Named after the digest of its kernel image, which the firmware measures. */
 function gcpImage(release: Launch['release']): OsImage {
   const hash = createHash('sha256').update(kernelImageOf(release)).digest('hex');
-  return { platform: 'gcp-tdx', release, hash, files: {} };
+  return { platform: 'gcp-tdx', release, agent: 'upstream', hash, files: {} };
 }
 
 export const OS_IMAGES = {
   'dstack-0.5.11': tdxImage('0.5.11', '0.5'),
   'dstack-0.6.1': tdxImage('0.6.1', '0.6'),
   'dstack-0.6.4': tdxImage('0.6.4', '0.6.4'),
+  // As docs/guides/os-image.md builds one.
+  'own-0.6.1': tdxImage('0.6.1-own', '0.6', 'ours'),
   // Despite its name, it is built from upstream's commit 7e0260eb, whose boot flow is that of dstack 0.5.
   'dstack-cloud-0.6.0': gcpImage('0.5'),
   'dstack-cloud-0.6.4': gcpImage('0.6.4'),

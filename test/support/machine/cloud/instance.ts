@@ -4,6 +4,7 @@ import { connect } from 'node:net';
 import { tmpdir } from 'node:os';
 import { join } from 'node:path';
 import { setTimeout as delay } from 'node:timers/promises';
+import { callAgent, IMAGE_SOCKET } from '../agent-service.js';
 import { Guest } from '../guest.js';
 import type { Host } from '../host.js';
 import type { OsImageName } from '../os-images.js';
@@ -72,10 +73,8 @@ export class Instance {
   }
 
   /** Hex. */
-  getKey(path: string): Promise<string> {
-    const body = Buffer.from(JSON.stringify({ path })).toString('base64');
-    const call = 'curl -sS --fail-with-body --unix-socket /var/run/dstack.sock http://localhost/GetKey --json @-';
-    return this.guest.run(`base64 -d <<<${body} | ${call} | jq -er .key`);
+  async getKey(path: string): Promise<string> {
+    return String((await callAgent(this.guest, IMAGE_SOCKET, 'GetKey', { path }))['key']);
   }
 
   /** What all containers have printed since they were created. */

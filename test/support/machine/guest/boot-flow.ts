@@ -25,7 +25,7 @@ interface AppCompose {
   readonly storage_fs?: string;
 }
 
-const { release, mrConfigId } = readLaunch();
+const { release, agent, mrConfigId } = readLaunch();
 const knowsEpochs = release === '0.6.4';
 const sha256 = (data: Uint8Array | string): Buffer => createHash('sha256').update(data).digest();
 const bytes = (hex: unknown): Buffer => Buffer.from(String(hex ?? ''), 'hex');
@@ -141,7 +141,9 @@ writeFileSync(`${SHARED}/.decrypted-env.json`, JSON.stringify(values));
 symlinkSync('.host-shared/app-compose.json', '/dstack/app-compose.json');
 symlinkSync('.host-shared/.user-config', '/dstack/user_config');
 mkdirSync('/run/dstack');
-writeFileSync('/dstack/agent.json', JSON.stringify({ default: { core: { data_disks: ['/', '/dstack/persistent'] } } }));
+const simulator = agent === 'upstream' ? { upstream_release: release } : {};
+const core = { data_disks: ['/', '/dstack/persistent'], simulator };
+writeFileSync('/dstack/agent.json', JSON.stringify({ default: { core } }));
 writeFileSync('/dstack/docker-compose.yaml', `${compose.docker_compose_file}\n`);
 
 try {
