@@ -9,6 +9,10 @@ export async function runProgram(program: Command): Promise<void> {
   // A command that becomes a service changes this again.
   countLookupTime(false);
   try {
+    // Node reads all bytes that are not UTF-8 as this character, so two names in Latin-1 would give one key.
+    const at = process.argv.slice(2).findIndex((word) => word.includes('\ufffd'));
+    if (at !== -1)
+      program.error(`error: argument ${at + 1} is not UTF-8 text: save the script as UTF-8`, { exitCode: 2 });
     await program.parseAsync();
   } catch (error) {
     const { LogDestination } = await import('../daemon/log-destination.js');
