@@ -25,7 +25,8 @@ export function testBundledVerifier(cases: readonly Case[]): void {
     expected = await runCases(library, cases);
   }, 180_000);
 
-  afterAll(() => rm(folder, { recursive: true, force: true }));
+  // Chromium's helper processes may still write to its profile.
+  afterAll(() => rm(folder, { recursive: true, force: true, maxRetries: 10 }));
 
   test('the bundle imports nothing, and gives the same verdicts in Node', async () => {
     const file = join(folder, 'verify.mjs');
