@@ -84,7 +84,9 @@ describe('operating a KMS in the cloud', () => {
       callAgent(guest, socket, 'GetKey', { path: 'my-api-key', ...epochs });
     await expect.poll(() => getKey(SERVICE_SOCKET), { timeout: 60_000 }).toMatchObject(after.web as object);
     const earlier = { root_epoch: 0, app_epoch: 0 };
-    expect(await getKey(SERVICE_SOCKET, earlier)).toMatchObject(keys.web as object);
+    // This image records no epochs, and a KMS limits how often it looks them up on the chain.
+    const patiently = { timeout: 120_000, interval: 2_000 };
+    await expect.poll(() => getKey(SERVICE_SOCKET, earlier), patiently).toMatchObject(keys.web as object);
     // Upstream's agent does not know these fields.
     expect(await getKey(IMAGE_SOCKET, earlier)).toMatchObject(after.web as object);
     keys = after;

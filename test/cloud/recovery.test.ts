@@ -102,15 +102,19 @@ describe('recovering a KMS in the cloud', () => {
     expect(await cloud.keyOf('web')).toEqual({ error: expect.stringContaining('Compose hash not allowed') });
     await operator.follow(OPERATIONS, '5. Move the applications', 'If your KMS has no backup');
     await operator.follow(OPERATIONS, 'Retire a KMS', 'Google has moved a replica', { 'OLD=kms-1': 'OLD=kms-4' });
-    const earlier = `curl -sS --retry 30 --retry-delay 1 --retry-all-errors --unix-socket ${SERVICE_SOCKET} 'http://localhost/GetKey?path=my-api-key&root_epoch=0&app_epoch=0'`;
+    const earlier = `curl -sS --unix-socket ${SERVICE_SOCKET} 'http://localhost/GetKey?path=my-api-key&root_epoch=0&app_epoch=0'`;
     const askForLeakedKey = async () => JSON.parse(await cloud.google.instance('web').guest.run(earlier)) as object;
-    expect(await askForLeakedKey()).toMatchObject(keys.web as object);
+    // This image records no epochs, and a KMS limits how often it looks them up on the chain.
+    const patiently = { timeout: 120_000, interval: 2_000 };
+    await expect.poll(askForLeakedKey, patiently).toMatchObject(keys.web as object);
     await operator.follow(RECOVERY, '4. Leave the leaked root', "One application's keys have leaked");
 
     const after = await operator.keys();
     expect(after).toEqual({ web: A_KEY, signer: A_KEY });
     for (const leaked of Object.values(keys)) expect(Object.values(after)).not.toContainEqual(leaked);
-    expect(await askForLeakedKey()).toMatchObject(REFUSED);
+    await expect
+      .poll(askForLeakedKey, patiently)
+      .toMatchObject({ ...REFUSED, code: expect.not.stringMatching('NOT_READY') });
     expect(await run('jq -r .app_id web/app.json && cat signer.id')).toBe(ids);
     keys = after;
   });
