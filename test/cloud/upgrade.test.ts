@@ -2,6 +2,7 @@
 import { afterAll, beforeAll, describe, expect, it } from 'vitest';
 import { OPERATIONS, Operator, RELEASED } from '../support/cloud-guide/operator.js';
 import { CHECKOUT } from '../support/machine/laptop.js';
+import { REGISTRY } from '../support/machine/machine.js';
 
 const CHANGELOG = 'CHANGELOG.md';
 const [PREPARE, AGENTS, REPLACE, END] = [
@@ -22,6 +23,8 @@ describe('a cloud set-up of dstack-node 0.7', () => {
   afterAll(() => operator.cloud.stop());
 
   it('gives both applications their keys', async () => {
+    // The image that the workload of that guide names.
+    await operator.run(`skopeo copy --quiet docker://${REGISTRY}/library/node:{26,24}-slim`);
     keys = await operator.setUp('epochs', WEAKER_CHECK);
     expect(await operator.run('dstack --version && admin kms-1 dstack kms status')).toMatch(/^\D*0\.7\.0[^]*0\.7\.0/);
   });
