@@ -43,7 +43,10 @@ async function deployAsReleased(operator: Operator): Promise<unknown> {
   await run(
     `dstack chain register -c ~/cloud/kms.toml --os-image $IMAGE --mr-aggregated $MR --kms-device $DEVICE ${BY_WALLET}`,
   );
-  await operator.follow(RELEASED_GUIDE, 'Bootstrap it', 'Run a workload');
+  // Today's command words its verdict otherwise than that guide shows.
+  await operator.follow(RELEASED_GUIDE, 'Bootstrap it', 'Run a workload', {
+    'challenge not checked, only': 'challenge not checked, connection not checked, only',
+  });
   await run('cd ~/cloud');
   await deployWorkload(operator, 'kms', '~/kms-prod/bootstrap.json');
   const key = { key: await cloud.google.instance('web').getKey('my-api-key') };
