@@ -1,5 +1,6 @@
 import { messageChain } from '../../lib/errors/base.js';
 import { CollateralError } from '../../lib/errors/collateral-error.js';
+import { LOCAL_PROVIDER } from './kms.js';
 import type { ImageBasis } from '../appraisal/named-image.js';
 import { checkOf } from './check.js';
 import { caveatOfBasis } from './image-basis.js';
@@ -73,7 +74,7 @@ function warningOf(name: RowName, checks: readonly Check[]): string {
       return `operating system ${doubts.join(' and ')}`;
     }
     case 'KMS':
-      return 'KMS not pinned';
+      return checkOf(checks, 'kms-root').value === LOCAL_PROVIDER ? 'key provider not pinned' : 'KMS not pinned';
     case 'disk':
       return 'disk not encrypted';
     case 'GPUs':

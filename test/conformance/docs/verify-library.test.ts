@@ -60,6 +60,8 @@ test('and throws when collateral has expired', async () => {
   });
 });
 
-test('the third example of the page judges a GPU, and throws while collateral is missing', async () => {
-  await expect(example(examples[2] ?? '', h100.at)).rejects.toThrow('4 of the answers that NVIDIA publishes');
+test('the example of the page judges a GPU, and throws while collateral is missing', async () => {
+  await expect(example(examples.find((code) => code.includes('judgeGpus(')) ?? '', h100.at)).rejects.toThrow(
+    '4 of the answers that NVIDIA publishes',
+  );
 });

@@ -33,7 +33,9 @@ describe('evidence from production', { timeout: 60_000 }, () => {
   });
 
   it.each(['log-as-array', 'intel-quote'])('answers/%s.json is of its application', (name) => {
-    expect(dstack('field', `verify answers/${name}.json ${ofAnswers}`)).toMatch(/^0 GENUINE, application as expected/);
+    expect(dstack('field', `verify answers/${name}.json ${ofAnswers}`)).toMatch(
+      /^0 GENUINE, key provider not pinned, application as expected/,
+    );
   });
 
   it('outdated firmware is refused, and in the first line once the named findings are accepted', () => {
