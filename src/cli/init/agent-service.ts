@@ -1,6 +1,6 @@
 // Mistakes with which the agents of a machine would not start, or would obey the host. Each costs a new version to mend.
 import { agentWeakChoices } from '../../guest-agent/config/weak-choices.js';
-import { parseAgentConfig } from '../../guest-agent/config/agent-config.js';
+import { type AgentConfig, parseAgentConfig } from '../../guest-agent/config/agent-config.js';
 import { mergeDocuments } from '../../lib/config/merge.js';
 import { parseConfigText } from '../../lib/config/load-file.js';
 import { messageChain } from '../../lib/errors/base.js';
@@ -22,6 +22,7 @@ import { listed } from '../shared/compose/warnings/application.js';
 import { isPinned } from '../shared/compose/warnings/images.js';
 import { onMachine } from '../shared/compose/warnings/paths.js';
 import type { CommandResult } from '../command-result.js';
+import { volumeFaults } from './agent-volumes.js';
 
 /** Those settings of the image that decide whether others are valid. */
 const PACKAGED = { default: { core: { platform: 'agent' } }, internal: { address: 'unix:/run/dstack/dstack.sock' } };
@@ -56,7 +57,10 @@ export function checkAgentService({ document, services }: ComposeSource, isDevel
     const at = `services.${AGENT_SERVICE}`;
     for (const [key, fault] of faultsOf(agent, isDevelopment)) faults.push(`${at}.${key}: ${fault}`);
     try {
-      const weak = weakChoicesOf(agent, tableOf(document['configs']));
+      const settings = settingsOf(agent, tableOf(document['configs']));
+      for (const fault of settings === null ? [] : volumeFaults(agent, settings))
+        faults.push(`${at}.volumes: ${fault}`);
+      const weak = settings === null ? [] : agentWeakChoices(settings);
       if (weak.length > 0) warnings.push(`${at}.configs: these settings give up a protection: ${listed(weak)}`);
     } catch (error) {
       if (!(error instanceof ConfigError)) throw error;
@@ -98,16 +102,20 @@ function* faultsOf(agent: Table, isDevelopment: boolean): Iterable<readonly [key
     yield ['network_mode', `the agent of the OS image has the machine's port ${AGENT_PORT}; take it out`];
 }
 
-/** @throws ConfigError for settings that the agent would refuse, or would not find */
-function weakChoicesOf(agent: Table, configs: Table): string[] {
+/**
+ * @returns null if the Compose file does not fix them
+ * @throws ConfigError for settings that the agent would refuse, or would not find
+ */
+function settingsOf(agent: Table, configs: Table): AgentConfig | null {
   const granted = listOf(agent['configs']);
   const targetOf = (entry: unknown): string => String(tableOf(entry)['target']);
   if (granted.length > 0 && !granted.some((entry) => /^\/etc\/dstack\/dstack\.(toml|json)$/.test(targetOf(entry))))
     throw new ConfigError('CONFIG_INVALID', `the agent reads its settings from ${AGENT_SETTINGS}; give that as target`);
+  if (granted.length === 0) return parseAgentConfig(PACKAGED, AGENT_SETTINGS);
   const entry = granted.find((one) => targetOf(one) === AGENT_SETTINGS);
   const { content } = tableOf(configs[shortOr(entry, 'source') ?? '']);
   // Other sources, and variables, are findings about unmeasured code.
-  if (typeof content !== 'string' || hasVariable(content)) return [];
+  if (typeof content !== 'string' || hasVariable(content)) return null;
   const settings = parseConfigText(withDefaults(content), AGENT_SETTINGS);
-  return agentWeakChoices(parseAgentConfig(mergeDocuments(PACKAGED, settings), AGENT_SETTINGS));
+  return parseAgentConfig(mergeDocuments(PACKAGED, settings), AGENT_SETTINGS);
 }
