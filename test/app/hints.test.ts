@@ -96,7 +96,7 @@ it("the agent's other listeners send every kind of client to its socket", async 
   const address = listeners.external?.address;
   const baseUrl = `http://127.0.0.1:${address?.kind === 'tcp' ? address.port : 0}`;
   await check(limited, [
-    ['POST /GetKey', 400, 'dstack.sock has them all'],
+    ['POST /GetKey', 400, 'main socket has them all'],
     ['POST /getkey', 400, `fewer rights. POST /GetKey ${ON_SOCKET}`],
   ]);
   for (const wrong of [baseUrl, directory.tappdSock]) {

@@ -157,5 +157,5 @@ export class GuestSockets {
 }
 
 function notOnThisSocket(method: string): string {
-  return `${method} is not allowed on this socket; [[sockets]] in the configuration of the guest agent lists its methods. The socket dstack.sock has them all`;
+  return `${method} is not allowed on this socket; [[sockets]] in the configuration of the guest agent lists its methods. The agent's main socket has them all`;
 }

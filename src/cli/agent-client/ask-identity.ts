@@ -15,7 +15,10 @@ export interface Identity {
 /** The refusals that are no fault, by their codes. `REFUSED` is from upstream's agent, which sends none. */
 const NOT_OFFERED: ReadonlyMap<string, string> = new Map([
   ['REFUSED', 'none: this agent has no GetSvid'],
-  ['NOT_FOUND', 'not offered by this agent or by its KMS'],
+  [
+    'NOT_FOUND',
+    'not offered by this agent or by its KMS; on a stock OS image, ask the socket of the service dstack-agent',
+  ],
   ['UNAUTHORIZED', 'not shown: this socket lacks the group "identity"'],
   ['UNSUPPORTED_PLATFORM', 'none: the keys are not from a KMS'],
 ]);
