@@ -34,13 +34,13 @@ it('the settings and commands for PEM files and for the KMS work', async () => {
   onTestFinished(() => fleet.stop());
   const settings = blocksOf(PAGE, 'Workload API').filter(({ language }) => language === 'toml');
   const { core, ...agent } = parse(settings.map(({ text }) => text).join(''));
-  expect(parseAgentConfig(agent, PAGE).identity.directory).toBe('/run/dstack/svid');
+  expect(parseAgentConfig(agent, PAGE).identity.directory).toBe('/run/svid');
   expect(configOf(fleet.workspace, core as Record<string, unknown>).identity.trustDomain).toBe('prod.example');
 
   await fleet.start(3600);
   const { directory } = await fleet.add('payments');
   await expect.poll(() => existsSync(join(directory, 'svid.pem')), { timeout: 10_000 }).toBe(true);
-  const own = { '/run/dstack/svid': directory, 'prod.example': TRUST_DOMAIN };
+  const own = { '/run/svid': directory, 'prod.example': TRUST_DOMAIN };
   const stop = await follow(PAGE, { folder: directory, from: 'Workload API', own });
   await stop();
 });

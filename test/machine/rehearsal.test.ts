@@ -123,12 +123,20 @@ describe('a rehearsal that stays', () => {
 
 it('runs the container of our agent beside one that has only upstream’s calls', async () => {
   const web = { image: 'node:26-slim', init: true, user: '65534', command: 'sleep infinity' };
+  const agent = (await publishAgentService(laptop)) as { volumes: string[] };
   const services = {
-    'dstack-agent': { ...(await publishAgentService(laptop)), configs: [{ source: 'agent', target: AGENT_SETTINGS }] },
-    web: { ...web, volumes: ['dstack:/run/dstack:ro'] },
+    'dstack-agent': {
+      ...agent,
+      volumes: [...agent.volumes, 'svid:/run/svid'],
+      configs: [{ source: 'agent', target: AGENT_SETTINGS }],
+    },
+    web: { ...web, volumes: ['dstack:/run/dstack:ro', 'svid:/run/svid:ro'] },
   };
-  const configs = { agent: { content: 'identity.directory = "/run/dstack/svid"' } };
-  await write('both/compose.yaml', JSON.stringify({ services, configs, volumes: AGENT_VOLUMES }));
+  const configs = { agent: { content: 'identity.directory = "/run/svid"' } };
+  await write(
+    'both/compose.yaml',
+    JSON.stringify({ services, configs, volumes: { ...AGENT_VOLUMES, svid: AGENT_VOLUMES.dstack } }),
+  );
   let output = '';
   const dev = laptop.spawn('cd both; echo $$ > ../pid; exec dstack dev --dir ~/both-dev --compose compose.yaml --up');
   dev.stdout.on('data', (chunk: Buffer) => (output += chunk.toString()));
@@ -154,7 +162,7 @@ it('runs the container of our agent beside one that has only upstream’s calls'
   };
 
   const key = await expectKeyAndIdentity();
-  await patiently(() => laptop.run(`${compose} exec -T web grep -q 'PRIVATE KEY' /run/dstack/svid/svid_key.pem`));
+  await patiently(() => laptop.run(`${compose} exec -T web grep -q 'PRIVATE KEY' /run/svid/svid_key.pem`));
   expect(await ofImage('/GetSvid')).toMatchObject({ error: 'Service not found: GetSvid' });
   const verify = /dstack verify https:\/\/127.0.0.1:8091 .*/.exec(output)?.[0];
   expect(await inShell(`dstack init >&2; ${verify}`)).toMatch(/^SIMULATED, application/);

@@ -2,7 +2,7 @@
 name: orders
 x-agent-settings: &agent-settings |
   [identity]
-  directory = "/run/dstack/svid"
+  directory = "/run/svid"
 services:
   dstack-agent:
     image: registry.example.com/dstack-agent:1
@@ -13,6 +13,7 @@ services:
       - /var/run/dstack.sock:/var/run/dstack.sock
       - /dstack/.host-shared:/dstack/.host-shared:ro
       - dstack:/run/dstack
+      - svid:/run/svid
     # Compose replaces the container, and so its settings, when this label changes.
     labels: { settings: *agent-settings }
     configs:
@@ -29,8 +30,9 @@ services:
       CALLER_APP_ID: abe77e8946ba2a8559f06f7e9fe06412cde35474
       PEER_APP_ID: c8b725501d79025648d8ba9c935a1bd65bd2c0e7
     ports: ['7002:7002']
-    volumes: ['dstack:/run/dstack:ro']
+    volumes: ['dstack:/run/dstack:ro', 'svid:/run/svid:ro']
 volumes:
   dstack: { driver_opts: { type: tmpfs, device: tmpfs } }
+  svid: { driver_opts: { type: tmpfs, device: tmpfs } }
 configs:
   agent: { content: *agent-settings }

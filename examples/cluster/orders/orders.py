@@ -22,7 +22,7 @@ log = logging.getLogger("orders")
 log.setLevel(logging.INFO)
 
 socket = os.environ.get("DSTACK_SIMULATOR_ENDPOINT", "/run/dstack/dstack.sock")
-files = Path(os.environ.get("SVID_DIRECTORY", "/run/dstack/svid"))
+files = Path(os.environ.get("SVID_DIRECTORY", "/run/svid"))
 
 # After a reboot, this container may start before the agent's. The agent writes svid.pem last.
 while not (files / "svid.pem").exists():

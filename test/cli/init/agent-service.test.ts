@@ -27,6 +27,20 @@ const withSettings = (content: string, target = '/etc/dstack/dstack.toml'): Chan
   top: { configs: { agent: { content } } },
 });
 
+const CHALLENGE = '[[sockets]]\naddress = "unix:/run/own/dstack.sock"\nmethods = ["challenge"]\n';
+const TOKEN = '[[identity.tokens]]\naudience = "a"\nfile = "/run/own/token"\n';
+
+/** The agent has a second volume, `own`. */
+function withRights(web: object, settings = CHALLENGE, mounts = [VOLUME, 'own:/run/own']): Change {
+  const { agent, top } = withSettings(settings);
+  const inMemory = { driver_opts: { type: 'tmpfs', device: 'tmpfs' } };
+  return {
+    agent: { ...agent, volumes: [SOCKET, `${SHARED}:ro`, ...mounts] },
+    web,
+    top: { ...top, volumes: { dstack: inMemory, own: inMemory } },
+  };
+}
+
 it('the printed service gets no warning, and the application is not named after it', async () => {
   const { init, members } = await application();
   expect((await init(production)).warnings).toEqual([]);
@@ -45,6 +59,14 @@ it.each<[string, Change]>([
   ['dstack-agent.volumes', { agent: { volumes: [SOCKET, `${SHARED}:ro`, 'dstack:/run/dstak'] } }],
   ['dstack-agent.volumes', withSettings('[identity]\ndirectory = "/run/svid"')],
   ['dstack-agent.volumes', withSettings('[[sockets]]\naddress = "unix:/run/dstack/a.sock"\nmethods = ["challenge"]')],
+  ['dstack-agent.volumes', withSettings('[identity]\ndirectory = "/run/dstack/svid"')],
+  ['dstack-agent.volumes', withRights({}, TOKEN, ['own:/run'])],
+  ['dstack-agent.volumes', withRights({}, TOKEN, [VOLUME, 'own:/run/own:ro'])],
+  ['dstack-agent.volumes', withRights({}, CHALLENGE + TOKEN)],
+  ['web.volumes', withRights({ volumes: ['own:/run/dstack:ro', '/var/run/tappd.sock:/var/run/tappd.sock'] })],
+  ['web.volumes', withRights({ volumes: ['own:/run/dstack:ro', 'dstack:/run/all:ro'] })],
+  ['web.volumes', withRights({ volumes: ['own:/run/dstack:ro', `${SHARED}:ro`] })],
+  ['web.volumes', withRights({ volumes: ['own:/run/dstack:ro'], volumes_from: ['dstack-agent'] })],
   ['dstack-agent.environment', { agent: { environment: ['RUST_LOG'] } }],
   ['dstack-agent.environment', { agent: { environment: { RUST_LOG: '${LEVEL:-info}' } } }],
   ['dstack-agent.env_file', { agent: { env_file: '/dstack/.host-shared/.decrypted-env' } }],
@@ -65,7 +87,8 @@ it.each<[string, Change]>([
 
 it.each<Change>([
   { agent: { ports: ['443:8090', '8090', '8090:8090/udp', '8090-8099:8090'], user: 'root', environment: ['A=b'] } },
-  withSettings('[identity]\ndirectory = "/run/dstack/svid"'),
+  withRights({ volumes: ['own:/run/dstack:ro'] }),
+  withRights({ volumes: [`${VOLUME}:ro`, 'own:/run/svid:ro'] }, '[identity]\ndirectory = "/run/own"'),
 ])('accepts %j', async (change) => {
   expect((await (await application(change)).init(production)).warnings).toEqual([]);
 });

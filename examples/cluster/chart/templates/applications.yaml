@@ -40,6 +40,7 @@ spec:
             - { name: PEER_ADDRESS, value: "{{ $program.peer }}:{{ index $.Values.programs $program.peer "port" }}" }
             - { name: CALLER_APP_ID, value: "{{ include "appId" $program.peer }}" }
             - { name: PEER_APP_ID, value: "{{ include "appId" $program.peer }}" }
+            - { name: SVID_DIRECTORY, value: /run/dstack/svid }
           readinessProbe:
             tcpSocket: { port: {{ $program.port }} }
             periodSeconds: 3

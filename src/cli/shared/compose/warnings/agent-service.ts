@@ -12,14 +12,10 @@ export function* agentServiceWarnings({ document, services }: Application): Iter
     [...services].flatMap(([name, service]) => (name !== AGENT_SERVICE && isMeant(service) ? [name] : []));
   const volumes = volumesOf(agent);
 
-  const ofImage = others((service) =>
-    mountsOf(service).some(({ type, source }) => type === 'bind' && onMachine(source) === onMachine(IMAGE_SOCKET)),
-  );
+  const ofImage = others(mountsImageSocket);
   if (ofImage.length > 0)
     yield `service ${listed(ofImage)}: SDKs prefer ${IMAGE_SOCKET}, whose agent has no gRPC, SVIDs or tokens, and gives every key; mount only a volume of ${AGENT_SERVICE}`;
-  const heirs = others((service) =>
-    textsOf(service['volumes_from']).some((from) => from.split(':')[0] === AGENT_SERVICE),
-  );
+  const heirs = others(inheritsFromAgent);
   if (heirs.length > 0)
     yield `service ${listed(heirs)}: volumes_from ${AGENT_SERVICE} brings all keys and the key of the disk; mount only its volume`;
   const clients = others((service) => volumesOf(service).some((name) => volumes.includes(name)));
@@ -33,6 +29,14 @@ export function* agentServiceWarnings({ document, services }: Application): Iter
   if (!/^(always|unless-stopped)$/.test(String(agent['restart'])))
     yield `service ${AGENT_SERVICE} would stay down after it ends; add restart: always`;
 }
+
+const SOCKETS_OF_IMAGE = [IMAGE_SOCKET, '/var/run/tappd.sock'].map(onMachine);
+
+export const mountsImageSocket = (service: Table): boolean =>
+  mountsOf(service).some(({ type, source }) => type === 'bind' && SOCKETS_OF_IMAGE.includes(onMachine(source)));
+
+export const inheritsFromAgent = (service: Table): boolean =>
+  textsOf(service['volumes_from']).some((from) => from.split(':')[0] === AGENT_SERVICE);
 
 const volumesOf = (service: Table): string[] =>
   mountsOf(service).flatMap(({ type, source }) => (type === 'volume' && source !== '' ? [source] : []));
