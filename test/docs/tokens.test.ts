@@ -16,5 +16,5 @@ it("the page's settings are valid, and name the files that its programs read", (
     'https://tokens.example.com',
   );
   const files = parseAgentConfig(agent, PAGE).identity.tokens.map(({ file }) => file);
-  expect(textOf((language) => language !== 'toml').match(/\/run\/dstack\/tokens\/\w+/g)).toEqual(files);
+  expect(textOf((language) => language !== 'toml').match(/\/run\/tokens\/\w+/g)).toEqual(files);
 });

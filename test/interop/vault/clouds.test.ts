@@ -46,7 +46,7 @@ async function startIssuer(audience: string) {
 /** Runs a command in a folder that stands for the container. @returns a call of the program, which gives its result */
 function startContainer(guest: Guest, app: string, command: string, env: object, files: Record<string, string> = {}) {
   const folder = scratchFolder();
-  const here = (text: string): string => text.replaceAll(/\/run\/dstack\/tokens\/\w+/g, guest.tokenFile);
+  const here = (text: string): string => text.replaceAll(/\/run\/tokens\/\w+/g, guest.tokenFile);
   for (const [name, text] of Object.entries(files)) writeFileSync(join(folder, name), here(text));
   symlinkSync(join(import.meta.dirname, app), join(folder, 'app.mjs'));
   const child = spawn('bash', ['--norc', '-c', here(command)], {
