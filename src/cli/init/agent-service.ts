@@ -58,7 +58,7 @@ export function checkAgentService({ document, services }: ComposeSource, isDevel
     for (const [key, fault] of faultsOf(agent, isDevelopment)) faults.push(`${at}.${key}: ${fault}`);
     try {
       const settings = settingsOf(agent, tableOf(document['configs']));
-      if (settings !== null) faults.push(...volumeFaults(agent, services, settings));
+      if (settings !== null) faults.push(...volumeFaults(agent, { document, services }, settings));
       const weak = settings === null ? [] : agentWeakChoices(settings);
       if (weak.length > 0) warnings.push(`${at}.configs: these settings give up a protection: ${listed(weak)}`);
     } catch (error) {

@@ -2,11 +2,14 @@
 // container has the rights of the volumes that it mounts.
 import { posix } from 'node:path';
 import type { AgentConfig } from '../../guest-agent/config/agent-config.js';
-import { AGENT_SERVICE, HOST_SHARED } from '../shared/compose/agent-service.js';
+import { AGENT_SERVICE, HOST_SHARED, MAIN_VOLUME } from '../shared/compose/agent-service.js';
+import type { ComposeSource } from '../shared/compose/docker-compose.js';
 import { mountsOf } from '../shared/compose/short-forms.js';
-import type { Table } from '../shared/compose/tree.js';
-import { inheritsFromAgent, mountsImageSocket } from '../shared/compose/warnings/agent-service.js';
+import { type Table, tableOf, textsOf } from '../shared/compose/tree.js';
+import { mountsImageSocket } from '../shared/compose/warnings/agent-service.js';
 import { onMachine } from '../shared/compose/warnings/paths.js';
+
+type Compose = Pick<ComposeSource, 'document' | 'services'>;
 
 interface Right {
   readonly kind: 'main socket' | 'restricted socket' | 'folder of PEM files' | 'token';
@@ -14,13 +17,10 @@ interface Right {
   readonly path: string;
 }
 
+const AT = `services.${AGENT_SERVICE}.volumes`;
+
 /** Gives the faults of all services' volumes, each with its place. */
-export function* volumeFaults(
-  agent: Table,
-  services: ReadonlyMap<string, Table>,
-  settings: AgentConfig,
-): Iterable<string> {
-  const at = `services.${AGENT_SERVICE}.volumes`;
+export function* volumeFaults(agent: Table, compose: Compose, settings: AgentConfig): Iterable<string> {
   const mounts = mountsOf(agent).toSorted((a, b) => b.target.length - a.target.length);
   const rights = rightsOf(settings);
   const byVolume = new Map<string, Right>();
@@ -30,27 +30,44 @@ export function* volumeFaults(
     if (mount === undefined) {
       // Beside other rights, the main socket may stay inside the container.
       if (kind !== 'main socket' || rights.length === 1)
-        yield `${at}: no other container could reach ${path}; mount a volume at its folder`;
+        yield `${AT}: no other container could reach ${path}; mount a volume at its folder`;
       continue;
     }
-    if (mount.isReadOnly) yield `${at}: the agent must write ${path}, so take :ro off that mount`;
-    const other = byVolume.get(mount.source);
-    if (other === undefined) byVolume.set(mount.source, right);
-    else if (kind !== 'token' || other.kind !== 'token')
-      yield `${at}: whoever mounts the ${kind} ${path} also gets the ${other.kind} ${other.path}; give each a volume of its own`;
+    const { source, isReadOnly } = mount;
+    const other = byVolume.get(source);
+    byVolume.set(source, other ?? right);
+    if (other !== undefined && (kind !== 'token' || other.kind !== 'token'))
+      yield `${AT}: whoever mounts the ${kind} ${path} also gets the ${other.kind} ${other.path}; give each a volume of its own`;
+    else if ((kind === 'main socket') !== (source === MAIN_VOLUME))
+      yield `${AT}: the volume ${source} has the ${kind} ${path}; the main socket gives every key, so keep it, and only it, in the volume ${MAIN_VOLUME}`;
+    if (isReadOnly) yield `${AT}: the agent must write ${path}, so take :ro off that mount`;
+    if ('name' in tableOf(tableOf(compose.document['volumes'])[source]))
+      yield `volumes.${source}: volumes with one name are one volume; take name out`;
   }
+  yield* clientFaults(compose, byVolume);
+}
 
-  for (const [name, service] of services) {
-    const kinds = mountsOf(service).map(({ source }) => byVolume.get(source)?.kind);
-    if (name === AGENT_SERVICE || !kinds.includes('restricted socket')) continue;
-    if (
-      kinds.includes('main socket') ||
-      mountsImageSocket(service) ||
-      mountsKeys(service) ||
-      inheritsFromAgent(service)
-    )
+function* clientFaults({ document, services }: Compose, byVolume: ReadonlyMap<string, Right>): Iterable<string> {
+  const unused = new Map([...byVolume].filter(([, { kind }]) => kind !== 'main socket'));
+  for (const name of services.keys().filter((one) => one !== AGENT_SERVICE)) {
+    const lenders = withLenders(name, services);
+    const sources = lenders.flatMap(mountsOf).map(({ source }) => source);
+    for (const source of sources) unused.delete(source);
+    if (!sources.some((source) => byVolume.get(source)?.kind === 'restricted socket')) continue;
+    if (sources.includes(MAIN_VOLUME) || lenders.some((one) => mountsImageSocket(one) || mountsKeys(one)))
       yield `services.${name}.volumes: its restricted socket restricts nothing, since another mount gives it every key; take one of them out`;
   }
+  if ('include' in document) return;
+  for (const [source, { kind, path }] of unused)
+    yield `${AT}: no service gets the ${kind} ${path}; mount the volume ${source} in the service that is to have it`;
+}
+
+/** A service, and all from which it takes mounts by `volumes_from`. */
+function withLenders(name: string, services: Compose['services']): Table[] {
+  const names = new Set([name]);
+  for (const one of names)
+    for (const from of textsOf(services.get(one)?.['volumes_from'])) names.add(from.replace(/:.*/, ''));
+  return [...names].map((one) => tableOf(services.get(one)));
 }
 
 function rightsOf({ internal, sockets, identity: { directory, tokens } }: AgentConfig): Right[] {

@@ -11,13 +11,15 @@ const printed = parse(printAgentService(`agent${DIGEST}`).text.join('\n')) as { 
 interface Change {
   readonly agent?: object;
   readonly web?: object;
+  readonly others?: object;
   readonly top?: object;
 }
 
-function application({ agent, web, top }: Change = {}, settings = '') {
+function application({ agent, web, others, top }: Change = {}, settings = '') {
   const services = {
     'dstack-agent': { ...printed.services['dstack-agent'], ...agent },
     web: { image: IMAGE, volumes: [`${VOLUME}:ro`], ...web },
+    ...others,
   };
   return project({ 'compose.yaml': JSON.stringify({ ...printed, services, ...top }), 'dstack-app.toml': settings });
 }
@@ -28,6 +30,7 @@ const withSettings = (content: string, target = '/etc/dstack/dstack.toml'): Chan
 });
 
 const CHALLENGE = '[[sockets]]\naddress = "unix:/run/own/dstack.sock"\nmethods = ["challenge"]\n';
+const OWN = { volumes: ['own:/run/dstack:ro'] };
 const TOKEN = '[[identity.tokens]]\naudience = "a"\nfile = "/run/own/token"\n';
 
 /** The agent has a second volume, `own`. */
@@ -60,9 +63,10 @@ it.each<[string, Change]>([
   ['dstack-agent.volumes', withSettings('[identity]\ndirectory = "/run/svid"')],
   ['dstack-agent.volumes', withSettings('[[sockets]]\naddress = "unix:/run/dstack/a.sock"\nmethods = ["challenge"]')],
   ['dstack-agent.volumes', withSettings('[identity]\ndirectory = "/run/dstack/svid"')],
-  ['dstack-agent.volumes', withRights({}, TOKEN, ['own:/run'])],
-  ['dstack-agent.volumes', withRights({}, TOKEN, [VOLUME, 'own:/run/own:ro'])],
-  ['dstack-agent.volumes', withRights({}, CHALLENGE + TOKEN)],
+  ['dstack-agent.volumes', withRights(OWN, TOKEN, [VOLUME, 'own:/run/own:ro'])],
+  ['dstack-agent.volumes', withRights(OWN, CHALLENGE + TOKEN)],
+  ['dstack-agent.volumes', withRights(OWN, '', ['own:/run/dstack'])],
+  ['dstack-agent.volumes', withRights({ volumes: ['dstack:/run/own:ro'] }, TOKEN)],
   ['web.volumes', withRights({ volumes: ['own:/run/dstack:ro', '/var/run/tappd.sock:/var/run/tappd.sock'] })],
   ['web.volumes', withRights({ volumes: ['own:/run/dstack:ro', 'dstack:/run/all:ro'] })],
   ['web.volumes', withRights({ volumes: ['own:/run/dstack:ro', `${SHARED}:ro`] })],
@@ -83,6 +87,16 @@ it.each<[string, Change]>([
     new RegExp(`nothing was written\\n  services\\.${place}: .*\\n\`dstack`),
   );
   expect(has('app-compose.json')).toBe(false);
+});
+
+it('refuses a mount above the main socket, volumes with a name, and keys that come by volumes_from', async () => {
+  const refusal = async (change: Change) => (await application(change)).init(production);
+  await expect(refusal(withRights(OWN, TOKEN, ['own:/run']))).rejects.toThrow('also gets the main socket');
+  const { top, ...named } = withRights(OWN);
+  const volumes = { dstack: { name: 'a' }, own: { name: 'a' } };
+  await expect(refusal({ ...named, top: { ...top, volumes } })).rejects.toThrow('volumes.own: volumes with one name');
+  const others = { status: { image: IMAGE, ...OWN, volumes_from: ['web:ro'] } };
+  await expect(refusal({ ...withRights({}), others })).rejects.toThrow('status.volumes: its restricted socket');
 });
 
 it.each<Change>([

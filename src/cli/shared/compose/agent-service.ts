@@ -3,6 +3,9 @@
 /** Commands recognise the service by this name. */
 export const AGENT_SERVICE = 'dstack-agent';
 
+/** The volume of the socket that gives every key. Its name is fixed, so that each mount of it can be seen as that. */
+export const MAIN_VOLUME = 'dstack';
+
 /** The machine's paths that the service mounts, each at the same path. */
 export const IMAGE_SOCKET = '/var/run/dstack.sock';
 export const HOST_SHARED = '/dstack/.host-shared';
@@ -22,7 +25,7 @@ export const agentService = (image: string): string => `services:
     volumes:
       - ${IMAGE_SOCKET}:${IMAGE_SOCKET}
       - ${HOST_SHARED}:${HOST_SHARED}:ro
-      - dstack:/run/dstack
+      - ${MAIN_VOLUME}:/run/dstack
 volumes:
-  dstack:
+  ${MAIN_VOLUME}:
     driver_opts: { type: tmpfs, device: tmpfs }`;

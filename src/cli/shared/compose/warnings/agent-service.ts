@@ -35,7 +35,7 @@ const SOCKETS_OF_IMAGE = [IMAGE_SOCKET, '/var/run/tappd.sock'].map(onMachine);
 export const mountsImageSocket = (service: Table): boolean =>
   mountsOf(service).some(({ type, source }) => type === 'bind' && SOCKETS_OF_IMAGE.includes(onMachine(source)));
 
-export const inheritsFromAgent = (service: Table): boolean =>
+const inheritsFromAgent = (service: Table): boolean =>
   textsOf(service['volumes_from']).some((from) => from.split(':')[0] === AGENT_SERVICE);
 
 const volumesOf = (service: Table): string[] =>
