@@ -1,4 +1,4 @@
-// What `dstack status` and `dstack doctor` say about the certificate for mutual TLS.
+// `dstack status` and `dstack doctor` report the certificate for mutual TLS.
 import { once } from 'node:events';
 import { readFileSync, writeFileSync } from 'node:fs';
 import { createServer } from 'node:https';

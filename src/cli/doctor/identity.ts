@@ -3,7 +3,7 @@ import type { AgentState } from './agent.js';
 import { failure, type Finding, notChecked } from './finding.js';
 import type { Settings } from './settings.js';
 
-/** Whether the agent has an SVID, and renews it. */
+/** Checks that the agent has an SVID, and renews it. */
 export async function tryIdentity({ client }: AgentState, { endpoint }: Settings, timeoutMs: number): Promise<Finding> {
   if (client === null) return notChecked('identity', 'no agent serves');
   const { svid, failure: error, says } = await askIdentity(endpoint, { timeoutMs });

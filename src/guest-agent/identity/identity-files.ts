@@ -7,8 +7,8 @@ import { certificatePem } from '../../lib/x509/pem.js';
 import { DurableFiles } from '../../lib/files/durable-files.js';
 
 /**
- * Who may read a key or a token: the owner of its directory, or every user who reaches it. In a volume, the mounts say
- * who that is, and each container has users of its own.
+ * A key or a token is readable by the owner of its directory, or by every user. A volume needs the latter, because each
+ * container has users of its own. Its mounts limit the access.
  */
 export type Readers = 'owner' | 'everybody';
 

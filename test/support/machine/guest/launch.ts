@@ -25,7 +25,7 @@ export interface Launch {
   readonly firmware: number;
   /** Whose boot flow runs: that of dstack 0.5, of 0.6.0 to 0.6.3, or of 0.6.4 and later. */
   readonly release: '0.5' | '0.6' | '0.6.4';
-  /** Whose guest agent the image has. Ours stands in for upstream's, with only the calls of that release. */
+  /** The image has this guest agent. For `upstream`, ours stands in with only the calls of that release. */
   readonly agent: 'upstream' | 'ours';
 }
 

@@ -4,7 +4,7 @@ import { type Table, tableOf, textsOf } from '../tree.js';
 import { type Application, listed } from './application.js';
 import { onMachine } from './paths.js';
 
-/** What works with the service of our agent, but not as its author expects. */
+/** Warns of uses of our agent's service that start, but do not act as their author expects. */
 export function* agentServiceWarnings({ document, services }: Application): Iterable<string> {
   const agent = services.get(AGENT_SERVICE);
   if (agent === undefined) return;
