@@ -86,7 +86,8 @@ const COPYING: Record<string, (port: number, ssl: Ssl) => () => Promise<unknown>
       dialect: 'postgres',
       ...place,
       dialectOptions: { ssl },
-      pool: { maxUses: 1 },
+      // With room for a second connection, the pool sometimes opens a spare one, which outlives its certificate.
+      pool: { max: 1, maxUses: 1 },
       logging: false,
     });
     onTestFinished(() => client.close());
