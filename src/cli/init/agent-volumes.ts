@@ -4,7 +4,7 @@ import { posix } from 'node:path';
 import type { AgentConfig } from '../../guest-agent/config/agent-config.js';
 import { AGENT_SERVICE, HOST_SHARED, MAIN_VOLUME } from '../shared/compose/agent-service.js';
 import type { ComposeSource } from '../shared/compose/docker-compose.js';
-import { mountsOf } from '../shared/compose/short-forms.js';
+import { type Mount, mountsOf } from '../shared/compose/short-forms.js';
 import { type Table, tableOf, textsOf } from '../shared/compose/tree.js';
 import { mountsImageSocket } from '../shared/compose/warnings/agent-service.js';
 import { onMachine } from '../shared/compose/warnings/paths.js';
@@ -49,12 +49,20 @@ export function* volumeFaults(agent: Table, compose: Compose, settings: AgentCon
 
 function* clientFaults({ document, services }: Compose, byVolume: ReadonlyMap<string, Right>): Iterable<string> {
   const unused = new Map([...byVolume].filter(([, { kind }]) => kind !== 'main socket'));
-  for (const name of services.keys().filter((one) => one !== AGENT_SERVICE)) {
-    const lenders = withLenders(name, services);
-    const sources = lenders.flatMap(mountsOf).map(({ source }) => source);
-    for (const source of sources) unused.delete(source);
-    if (!sources.some((source) => byVolume.get(source)?.kind === 'restricted socket')) continue;
-    if (sources.includes(MAIN_VOLUME) || lenders.some((one) => mountsImageSocket(one) || mountsKeys(one)))
+  const agentMountsOf = (service: Table): Mount[] => mountsOf(service).filter(({ source }) => byVolume.has(source));
+  const hasRight = (service: Table): boolean => agentMountsOf(service).length > 0 || hasEveryKey(service);
+  for (const [name, service] of services) {
+    if (name === AGENT_SERVICE) continue;
+    for (const lender of lendersOf(service))
+      if (hasRight(tableOf(services.get(lender))))
+        yield `services.${name}.volumes_from: that also gives it all keys, sockets and tokens that ${lender} has; mount each volume that it needs by its name`;
+    const mounts = agentMountsOf(service);
+    for (const { source, isReadOnly } of mounts) {
+      unused.delete(source);
+      if (!isReadOnly)
+        yield `services.${name}.volumes: it could replace the agent's socket or files in the volume ${source}; add :ro to that mount`;
+    }
+    if (mounts.some(({ source }) => byVolume.get(source)?.kind === 'restricted socket') && hasEveryKey(service))
       yield `services.${name}.volumes: its restricted socket restricts nothing, since another mount gives it every key; take one of them out`;
   }
   if ('include' in document) return;
@@ -62,13 +70,8 @@ function* clientFaults({ document, services }: Compose, byVolume: ReadonlyMap<st
     yield `${AT}: no service gets the ${kind} ${path}; mount the volume ${source} in the service that is to have it`;
 }
 
-/** A service, and all from which it takes mounts by `volumes_from`. */
-function withLenders(name: string, services: Compose['services']): Table[] {
-  const names = new Set([name]);
-  for (const one of names)
-    for (const from of textsOf(services.get(one)?.['volumes_from'])) names.add(from.replace(/:.*/, ''));
-  return [...names].map((one) => tableOf(services.get(one)));
-}
+/** The services whose mounts this one takes. */
+const lendersOf = (service: Table): string[] => textsOf(service['volumes_from']).map((from) => from.replace(/:.*/, ''));
 
 function rightsOf({ internal, sockets, identity: { directory, tokens } }: AgentConfig): Right[] {
   const listening = (kind: Right['kind'], listener: Pick<AgentConfig['sockets'][number], 'address'> | null): Right[] =>
@@ -85,3 +88,6 @@ const isWithin = (folder: string, path: string): boolean => !posix.relative(fold
 
 const mountsKeys = (service: Table): boolean =>
   mountsOf(service).some(({ type, source }) => type === 'bind' && isWithin(onMachine(source), onMachine(HOST_SHARED)));
+
+const hasEveryKey = (service: Table): boolean =>
+  mountsOf(service).some(({ source }) => source === MAIN_VOLUME) || mountsImageSocket(service) || mountsKeys(service);

@@ -70,7 +70,10 @@ it.each<[string, Change]>([
   ['web.volumes', withRights({ volumes: ['own:/run/dstack:ro', '/var/run/tappd.sock:/var/run/tappd.sock'] })],
   ['web.volumes', withRights({ volumes: ['own:/run/dstack:ro', 'dstack:/run/all:ro'] })],
   ['web.volumes', withRights({ volumes: ['own:/run/dstack:ro', `${SHARED}:ro`] })],
-  ['web.volumes', withRights({ volumes: ['own:/run/dstack:ro'], volumes_from: ['dstack-agent'] })],
+  ['web.volumes', { web: { volumes: [VOLUME] } }],
+  ['web.volumes', withRights({ volumes: ['own:/run/own'] }, TOKEN)],
+  ['web.volumes_from', { web: { volumes_from: ['dstack-agent:ro'] } }],
+  ['log.volumes_from', { others: { log: { image: IMAGE, volumes_from: ['web'] } } }],
   ['dstack-agent.environment', { agent: { environment: ['RUST_LOG'] } }],
   ['dstack-agent.environment', { agent: { environment: { RUST_LOG: '${LEVEL:-info}' } } }],
   ['dstack-agent.env_file', { agent: { env_file: '/dstack/.host-shared/.decrypted-env' } }],
@@ -96,12 +99,13 @@ it('refuses a mount above the main socket, volumes with a name, and keys that co
   const volumes = { dstack: { name: 'a' }, own: { name: 'a' } };
   await expect(refusal({ ...named, top: { ...top, volumes } })).rejects.toThrow('volumes.own: volumes with one name');
   const others = { status: { image: IMAGE, ...OWN, volumes_from: ['web:ro'] } };
-  await expect(refusal({ ...withRights({}), others })).rejects.toThrow('status.volumes: its restricted socket');
+  await expect(refusal({ ...withRights({}, TOKEN), others })).rejects.toThrow('status.volumes_from: that also gives');
 });
 
 it.each<Change>([
   { agent: { ports: ['443:8090', '8090', '8090:8090/udp', '8090-8099:8090'], user: 'root', environment: ['A=b'] } },
   withRights({ volumes: ['own:/run/dstack:ro'] }),
+  { others: { files: { image: IMAGE }, log: { image: IMAGE, volumes_from: ['files'] } } },
   withRights({ volumes: [`${VOLUME}:ro`, 'own:/run/svid:ro'] }, '[identity]\ndirectory = "/run/own"'),
 ])('accepts %j', async (change) => {
   expect((await (await application(change)).init(production)).warnings).toEqual([]);
@@ -109,9 +113,11 @@ it.each<Change>([
 
 it.each<[string, Change]>([
   ['service web: SDKs prefer /var/run/dstack.sock', { web: { volumes: [`${VOLUME}:ro`, SOCKET] } }],
-  ['service web: volumes_from dstack-agent', { web: { volumes_from: ['dstack-agent:ro'] } }],
   ['no service reaches dstack-agent', { web: { volumes: [] } }],
-  ['services.web.volumes: /dstack/.host-shared has none of your files', { web: { volumes: [VOLUME, `${SHARED}:ro`] } }],
+  [
+    'services.web.volumes: /dstack/.host-shared has none of your files',
+    { web: { volumes: [`${VOLUME}:ro`, `${SHARED}:ro`] } },
+  ],
   ['volume dstack of dstack-agent would keep private keys', { top: { volumes: { dstack: null } } }],
   ['would stay down', { agent: { restart: 'no' } }],
   [

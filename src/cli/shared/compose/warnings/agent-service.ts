@@ -1,6 +1,6 @@
 import { AGENT_SERVICE, IMAGE_SOCKET } from '../agent-service.js';
 import { mountsOf } from '../short-forms.js';
-import { type Table, tableOf, textsOf } from '../tree.js';
+import { type Table, tableOf } from '../tree.js';
 import { type Application, listed } from './application.js';
 import { onMachine } from './paths.js';
 
@@ -15,11 +15,8 @@ export function* agentServiceWarnings({ document, services }: Application): Iter
   const ofImage = others(mountsImageSocket);
   if (ofImage.length > 0)
     yield `service ${listed(ofImage)}: SDKs prefer ${IMAGE_SOCKET}, whose agent has no gRPC, SVIDs or tokens, and gives every key; mount only a volume of ${AGENT_SERVICE}`;
-  const heirs = others(inheritsFromAgent);
-  if (heirs.length > 0)
-    yield `service ${listed(heirs)}: volumes_from ${AGENT_SERVICE} brings all keys and the key of the disk; mount only its volume`;
   const clients = others((service) => volumesOf(service).some((name) => volumes.includes(name)));
-  if (clients.length + ofImage.length + heirs.length === 0 && !('include' in document))
+  if (clients.length + ofImage.length === 0 && !('include' in document))
     yield `no service reaches ${AGENT_SERVICE}: mount its volume, as in dstack:/run/dstack:ro`;
 
   const declared = tableOf(document['volumes']);
@@ -34,9 +31,6 @@ const SOCKETS_OF_IMAGE = [IMAGE_SOCKET, '/var/run/tappd.sock'].map(onMachine);
 
 export const mountsImageSocket = (service: Table): boolean =>
   mountsOf(service).some(({ type, source }) => type === 'bind' && SOCKETS_OF_IMAGE.includes(onMachine(source)));
-
-const inheritsFromAgent = (service: Table): boolean =>
-  textsOf(service['volumes_from']).some((from) => from.split(':')[0] === AGENT_SERVICE);
 
 const volumesOf = (service: Table): string[] =>
   mountsOf(service).flatMap(({ type, source }) => (type === 'volume' && source !== '' ? [source] : []));
