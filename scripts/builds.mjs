@@ -53,7 +53,7 @@ const kms = {
 export const BUILDS = {
   'agent-container': {
     ...agent,
-    command: 'npm run container -- --agent',
+    command: 'dstack build-agent',
     files: [['deploy/agent/dstack-guest-agent.toml', 'dstack-guest-agent.toml'], ...AGENT_FILES],
     replaced: without('src/app/agent/simulated-platform.ts'),
   },

@@ -6,7 +6,7 @@ import { builtinModules } from 'node:module';
 import { basename, join, relative } from 'node:path';
 import { rolldown } from 'rolldown';
 import { root } from './native-compile.mjs';
-import { writeSbom } from './sbom.mjs';
+import { lockedPackages, writeSbom } from './sbom.mjs';
 import { licensesOf } from './third-party-licenses.mjs';
 import { THREADS } from './threads.mjs';
 
@@ -102,4 +102,5 @@ const dependencies = Object.entries(locked)
   .map(([path]) => path.slice('node_modules/'.length));
 // Only the verifier page and the JavaScript SDK have these. A test compares the list with their licence files.
 const forBrowsers = ['base64-js', 'buffer', 'ieee754'];
-writeSbom(join(folder, 'sbom.cdx.json'), { name: 'dstack-node', modules, packages: [...dependencies, ...forBrowsers] });
+const packages = lockedPackages({ modules, packages: [...dependencies, ...forBrowsers] });
+writeSbom(join(folder, 'sbom.cdx.json'), { name: 'dstack-node', packages });

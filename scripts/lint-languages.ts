@@ -7,7 +7,7 @@ import { dirname, join, matchesGlob } from 'node:path';
 /** These scripts have no types. Take one out when you give it some, and add none. */
 const UNTYPED = [
   'bin/{dstack,dstack-guest-agent,start}.mjs',
-  'scripts/{bench,container,image,installed-folder,native-compile,openapi,package-files,reached-files,setup,start}.mjs',
+  'scripts/{bench,container,image,native-compile,openapi,package-files,reached-files,setup,start}.mjs',
   'scripts/{build-native,build-page,bundle-services,bundle-verifier,install-native,prebuild-native}.mjs',
   'scripts/{check-citations,check-file-size,check-links,check-test-layout,fuzz,fuzz-native}.mjs',
   'scripts/{test-interop,test-peer,third-party-licenses,threads,write-revision}.mjs',

@@ -11,6 +11,7 @@ import { fileURLToPath } from 'node:url';
 export const root = dirname(dirname(fileURLToPath(import.meta.url)));
 const sources = join(root, 'native', 'src');
 const ADDON = 'dstack_native.node';
+const RECORD = 'made-of';
 
 const FLAGS = [
   '-std=c++23',
@@ -44,6 +45,7 @@ const ADDON_LINK_FLAGS = [...LINK_FLAGS, '-Wl,-z,nodelete'];
 
 const TRIPLES = { x64: 'x86_64-linux-gnu', arm64: 'aarch64-linux-gnu' };
 
+/** @returns {never} */
 export function fail(message) {
   console.error(`build-native: ${message}`);
   process.exit(1);
@@ -140,18 +142,22 @@ export async function compileLauncher(target, { smallMemory = false } = {}) {
 /**
  * Compiles native/src/*.cc for Linux on `arch` into build/native/linux-<arch>, unless that was done from the same sources,
  * in this checkout or another. Returns the addon's path.
+ * @param {string} arch
+ * @param {string} [elsewhere] a folder to compile into instead, which leaves the package as it is
  */
-export async function compileAddon(arch) {
-  const out = join(root, 'build', 'native', `linux-${arch}`);
-  const addon = join(out, ADDON);
+export async function compileAddon(arch, elsewhere) {
+  const kept = join(root, 'build', 'native', `linux-${arch}`);
   const files = readdirSync(sources).sort();
   const madeOf = digest(
     [FLAGS.filter((flag) => !flag.includes(root)), ADDON_LINK_FLAGS, files],
     [...files.map((file) => join(sources, file)), ...headerPackages()],
   );
-  const record = join(out, 'made-of');
-  if (existsSync(addon) && existsSync(record) && readFileSync(record, 'utf8') === madeOf) return addon;
+  const isKept = [ADDON, RECORD].every((name) => existsSync(join(kept, name)));
+  if (isKept && readFileSync(join(kept, RECORD), 'utf8') === madeOf) return join(kept, ADDON);
 
+  const out = elsewhere ?? kept;
+  const addon = join(out, ADDON);
+  const record = join(out, RECORD);
   const compiler = findCompiler(arch);
   mkdirSync(out, { recursive: true });
   console.error(`build-native: compiling with ${compiler} …`);

@@ -23,6 +23,13 @@ import { root } from './native-compile.mjs';
  * @typedef {{ path: string, sha256: string }} Binary a file of machine code, by its path in the build
  *
  * @typedef {{ name: string, version: string, integrity: string, license?: string }} LockedPackage
+ *
+ * @typedef {object} Bill
+ * @property {string} name
+ * @property {readonly LockedPackage[]} packages
+ * @property {LockedPackage} [node] the package that delivered the build's Node
+ * @property {readonly Binary[]} [binaries]
+ * @property {readonly DebianPackage[]} [debian]
  */
 
 /** @param {string} name of a file at the top of the checkout */
@@ -51,15 +58,26 @@ export function lockedPackages({ modules, packages = [] }) {
 }
 
 /**
- * @param {string} file is replaced; scanners find it by the ending .cdx.json
- * @param {Contents & { name: string, node?: boolean, binaries?: readonly Binary[], debian?: readonly DebianPackage[] }} build
- *   `node` is true if it has the pinned Node for this machine's architecture
+ * The pinned Node for each architecture, installed or not.
+ * @returns {LockedPackage[]}
  */
-export function writeSbom(file, { name, node = false, binaries = [], debian = [], ...contents }) {
+export function lockedNodes() {
+  const lock = readJson('package-lock.json').packages;
+  return Object.keys(readJson('tools/node/package.json').optionalDependencies).map((name) => {
+    const { version, integrity, license } = lock[`node_modules/${name}`];
+    return { name, version, integrity, license };
+  });
+}
+
+/**
+ * @param {string} file is replaced; scanners find it by the ending .cdx.json
+ * @param {Bill} bill
+ */
+export function writeSbom(file, { name, node, packages: locked, binaries = [], debian = [] }) {
   const project = readJson('package.json');
   const packages = [
-    ...(node ? [nodeComponent()] : []),
-    ...lockedPackages(contents).map(npmComponent),
+    ...(node ? [nodeComponent(node)] : []),
+    ...locked.map(npmComponent),
     ...debian.map(debianComponent),
   ].map((component) => ({ 'bom-ref': component.purl, ...component }));
   const components = [...debian.slice(0, 1).map(systemComponent), ...packages, ...binaries.map(binaryComponent)];
@@ -116,10 +134,12 @@ function npmComponent({ name, version, integrity, license }) {
   };
 }
 
-/** Advisories name Node by its CPE, and not by the npm package that delivers it. Syft drops the type `platform`. */
-function nodeComponent() {
-  const [locked] = lockedPackages({ modules: [], packages: [`node-linux-${process.arch}`] });
-  const component = npmComponent(/** @type {LockedPackage} */ (locked));
+/**
+ * Advisories name Node by its CPE, and not by the npm package that delivers it. Syft drops the type `platform`.
+ * @param {LockedPackage} locked
+ */
+function nodeComponent(locked) {
+  const component = npmComponent(locked);
   const cpe = `cpe:2.3:a:nodejs:node.js:${component.version}:*:*:*:*:*:*:*`;
   return { ...component, type: 'application', name: 'node', cpe };
 }

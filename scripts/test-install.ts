@@ -45,7 +45,7 @@ console.log(typeof DstackKms, typeof verifyEvidence);
 
 after(() => rmSync(home, { recursive: true, force: true }));
 execFileSync('git', ['clone', '--quiet', '--depth=1', `file://${root}`, join(home, 'clone')]);
-for (const folder of ['bin', 'tarball', 'global', 'git']) mkdirSync(join(home, folder));
+for (const folder of ['bin', 'tarball', 'global', 'repacked', 'git']) mkdirSync(join(home, folder));
 const crossCompiler = `${process.arch === 'x64' ? 'aarch64' : 'x86_64'}-linux-gnu-g++`;
 writeFileSync(join(home, 'bin', crossCompiler), '#!/bin/sh\nexit 127\n', { mode: 0o755 });
 if ('uid' in user) execFileSync('chown', ['-R', `${NOBODY}:${NOBODY}`, home]);
@@ -139,6 +139,14 @@ void test('globally', async (context) => {
       .then((key) => console.log(Buffer.from(key).toString('hex')))`;
     assert.equal(sh(folder, `node -e "${program}"`), key);
   });
+});
+
+void test('as a dependency, from the tarball that the guide makes of the installed folder', () => {
+  const guide = readFileSync(join(root, 'docs/guides/installing.md'), 'utf8');
+  const [, tar = ''] = /`(tar -czf [^`]+)`/.exec(guide) ?? assert.fail('the guide has no such step');
+  sh('repacked', `npm init --yes; ${tar}; npm install ./dstack-node-${version}.tgz`);
+  const program = "console.log(typeof (await import('dstack-node/verify')).verifyEvidence)";
+  assert.equal(sh('repacked', `node --input-type=module -e "${program}"`), 'function');
 });
 
 if (isSampled('packing a used clone', 4))

@@ -11,6 +11,7 @@ if (!existsSync('/dev/fuse')) kernelLacks('/dev/fuse, which the simulated device
 // These need the network, which the machines do not have.
 run('npm', 'run', '-s', 'container');
 for (const script of ['image', 'container']) run('npm', 'run', '-s', script, '--', '--lean');
-for (const build of ['--verifier', '--agent']) run('npm', 'run', '-s', 'container', '--', build);
+run('npm', 'run', '-s', 'container', '--', '--verifier');
+run(process.execPath, 'bin/dstack.mjs', 'build-agent', '--output', 'build/dstack-agent.tar');
 const vitest = ['node_modules/vitest/vitest.mjs', 'run', '--mode', 'machine'];
 process.exit(await runInSite([process.execPath, ...vitest, ...process.argv.slice(2)]));

@@ -7,15 +7,14 @@ import { fileURLToPath } from 'node:url';
 const root = dirname(dirname(fileURLToPath(import.meta.url)));
 
 /** @returns the commit of this checkout; null where this folder is no checkout of its own */
-function revision() {
+export function revision() {
   const git = (...args) => spawnSync('git', ['-C', root, ...args], { encoding: 'utf8' }).stdout?.trim() ?? '';
   const commit = git('rev-parse', '--show-prefix') === '' ? git('rev-parse', 'HEAD') : '';
   return /^[0-9a-f]{40,64}$/.test(commit) ? commit : null;
 }
 
-/** @param folder that has the places of the npm package */
-export function writeRevision(folder = root) {
-  const file = join(folder, 'dist/src/app/revision');
+export function writeRevision() {
+  const file = join(root, 'dist/src/app/revision');
   const commit = revision();
   if (commit === null) rmSync(file, { force: true });
   else writeFileSync(file, commit);

@@ -51,7 +51,10 @@ function updateGuide(build: string, ...parts: ReadonlyMap<string, number>[]): vo
   writeFileSync(GUIDE, readFileSync(GUIDE, 'utf8').replace(row, `$1 ${cells.join(' | ')} |`));
 }
 
-for (const [build, exercise] of Object.entries({ 'kms-lean': exerciseKms, 'agent-lean': exerciseAgent })) {
+for (const [build, exercise] of [
+  ['kms-lean', exerciseKms],
+  ['agent-lean', exerciseAgent],
+] as const) {
   const [folder, notes] = [join(directory, build), join(directory, `${build}.txt`)];
   const { chunks } = await writeInstalledFolder(folder, build);
   await exercise(folder, directory, { NODE_OPTIONS: `--require ${JSON.stringify(PRELOAD)}`, LOADED_SCRIPTS: notes });

@@ -31,6 +31,6 @@ export function buildCloudImages(): void {
   run('npm', 'run', '-s', 'build');
   // The KMS's container is built last.
   const build = `[ "$(stat -c %Y build/dstack-kms-lean.tar 2>/dev/null || echo 0)" -gt "$0" ] && [ -d build/image ] && exit
-    npm run -s image -- --lean && npm run -s container -- --agent && npm run -s container -- --lean`;
+    npm run -s image -- --lean && node bin/dstack.mjs build-agent --output build/dstack-agent.tar && npm run -s container -- --lean`;
   run('flock', LOCK, 'sh', '-c', build, String(Math.floor(Math.max(...INPUTS.map(changedAt)) / 1000)));
 }

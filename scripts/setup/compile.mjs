@@ -30,7 +30,11 @@ const TSC = 'node_modules/typescript/bin/tsc';
 /** Compiles what `npm start` runs: the services, the verifier page and the SDK's client. No types are checked. */
 export const compileServices = () =>
   compileIfChanged(
-    () => runWithPageAndClient([[TSC, '-p', 'tsconfig.start.json']]),
+    () => {
+      // `dstack build-agent` must not take a bundle of older sources.
+      rmSync(join(root, 'dist/agent-container'), { recursive: true, force: true });
+      return runWithPageAndClient([[TSC, '-p', 'tsconfig.start.json']]);
+    },
     SOURCES,
     [RUNNABLE],
     [RUNNABLE, CHECKED],
@@ -59,7 +63,7 @@ async function checkAndBundle() {
   // In a short compilation, threads and the garbage collector would take a third of the CPU.
   if (dist.isUnchanged) tsc.push('--singleThreaded');
   const env = dist.isUnchanged ? { GOGC: 'off', GOMEMLIMIT: '1GiB' } : {};
-  await runWithPageAndClient([tsc, ['scripts/bundle-commands.mjs']], env);
+  await runWithPageAndClient([tsc, ['scripts/bundle-commands.mjs'], ['scripts/bundle-agent.mjs']], env);
   // These read the compiler's files, and the second also what the first writes.
   for (const script of ['scripts/inline-jsonc-parser.mjs', 'scripts/package-files.mjs'])
     execFileSync(process.execPath, [script], { cwd: root, stdio: ['ignore', 2, 2] });

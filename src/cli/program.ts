@@ -3,6 +3,7 @@ import { agentCommand } from './agent/definition.js';
 import { imageCommand } from './image/definition.js';
 import { auditCommand } from './audit/definition.js';
 import { infoCommand, keyCommand, quoteCommand, statusCommand, tokenCommand } from './agent-client/definition.js';
+import { buildAgentCommand } from './build-agent/definition.js';
 import { chainCommand } from './chain/definition.js';
 import { collateralCommand } from './collateral/definition.js';
 import { completionCommand } from './completion/definition.js';
@@ -33,6 +34,7 @@ export function createProgram(): Command {
     .addCommand(devCommand())
     .addCommand(initCommand())
     .addCommand(envCommand())
+    .addCommand(buildAgentCommand())
     .commandsGroup('For verifiers:')
     .addCommand(verifyCommand())
     .addCommand(verifierCommand())

@@ -46,7 +46,8 @@ test('no compiled file is there that no other one names', () => {
   const named = new Set(names);
   // A declaration is named by the module it describes. All generated files are exported.
   const unnamed = compiled().filter(
-    ([path]) => !named.has(basename(path).replace(/\.d\.ts$/, '.js')) && !/\/dist\/gen\/|\/sbom\.cdx\.json$/.test(path),
+    ([path]) =>
+      !named.has(basename(path).replace(/\.d\.ts$/, '.js')) && !/\/dist\/gen\/|\/(sbom\.cdx|recipe)\.json$/.test(path),
   );
   expect(unnamed.map(([path]) => path)).toEqual([]);
   expect(compiled().filter(([path]) => /\/(bench|fuzz|test)\//.test(path))).toEqual([]);
@@ -114,6 +115,41 @@ test('its bill of materials lists the bundled packages and the dependencies', ()
   // secp256k1 depends on elliptic.
   expect([...bundled, ...Object.keys(dependencies), 'elliptic'].filter((name) => !listed.includes(name))).toEqual([]);
   expect(listed.filter((name) => /^(vitest|typescript|node|node-linux-.*)$/.test(name))).toEqual([]);
+});
+
+test("it has all that the assembly of the agent's image reads", () => {
+  const bundle = 'dist/agent-container';
+  const recipe = JSON.parse(readFileSync(join(installed, bundle, 'recipe.json'), 'utf8'));
+  const scripts = globSync('scripts/assembly/*', { cwd: root });
+  // The paths that the scripts name below the package's folder.
+  const named = scripts.flatMap((script) =>
+    [...readFileSync(join(root, script), 'utf8').matchAll(/join\(root, '([^']+)'\)/g)].map(([, path]) => path),
+  );
+  expect(named).toContain('scripts/precompiled/compile.cjs');
+  const read = [
+    ...named,
+    ...recipe.files.map(([from]: string[]) => from),
+    'native/launcher',
+    'native/src',
+    'deploy/agent',
+  ];
+  const files = read.flatMap((path) => globSync([path, `${path}/**`], { cwd: root }));
+  expect(files).toEqual(expect.arrayContaining([`${bundle}/${recipe.program}.cjs`, 'web/agent/page.js']));
+  expect(files.filter((path) => !existsSync(join(installed, path)))).toEqual([]);
+});
+
+test('its `build-agent` loads the assembly, and names all missing tools before any work', async () => {
+  const cwd = await mkdtemp(join(folder, 'empty-'));
+  const build = (...args: string[]) =>
+    promisify(execFile)(process.execPath, [join(installed, 'bin/dstack.mjs'), 'build-agent', ...args], {
+      cwd,
+      env: { PATH: cwd },
+    });
+  const refusal = (text: string) => ({ code: 2, stdout: '', stderr: expect.stringContaining(text) });
+  await expect(build()).rejects.toMatchObject(refusal('`apt-get install apt buildah dpkg patchelf binutils tar g++`'));
+  for (const output of ['missing/agent.tar', '.'])
+    await expect(build('--output', output)).rejects.toMatchObject(refusal('Name another file with --output'));
+  expect(readdirSync(cwd)).toEqual([]);
 });
 
 test('it has the files of the simulator, and no test data', () => {

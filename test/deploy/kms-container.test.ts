@@ -28,16 +28,17 @@ beforeEach(({ task, skip }: TestContext) => {
 });
 afterAll(() => rmSync(folder, { recursive: true, force: true }));
 
+const CONTAINER = join(root, 'scripts/container.mjs');
 const BUILDS: [name: string, options: string[]][] = [
-  ['kms', []],
-  ['lean', ['--lean']],
-  ['agent', ['--agent']],
+  ['kms', [CONTAINER]],
+  ['lean', [CONTAINER, '--lean']],
+  ['agent', [join(root, 'bin/dstack.mjs'), 'build-agent', '--output']],
 ];
 
 type Built = Record<'digest' | 'bill', string>;
 
 function build(name: string, options: readonly string[]): Built {
-  const args = [join(root, 'scripts/container.mjs'), ...options, join(folder, `${name}.tar`)];
+  const args = [...options, join(folder, `${name}.tar`)];
   const output = execFileSync(process.execPath, args, {
     env: { ...process.env, ...inject('proxyVariables') },
     encoding: 'utf8',

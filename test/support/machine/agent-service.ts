@@ -13,7 +13,7 @@ export const SERVICE_SOCKET = '/var/lib/docker/volumes/dstack_dstack/_data/dstac
 
 export const AGENT_VOLUMES = { dstack: { driver_opts: { type: 'tmpfs', device: 'tmpfs' } } } as const;
 
-/** Pushes the image of `npm run container -- --agent`. @returns the service, with `/attestation` on port 8091 */
+/** Pushes the image of `dstack build-agent`. @returns the service, with `/attestation` on port 8091 */
 export async function publishAgentService(laptop: Machine): Promise<object> {
   await laptop.run(`skopeo copy --quiet oci-archive:${CHECKOUT}/build/dstack-agent.tar ${TAG}`);
   const printed = agentService(`${REGISTRY}/${AGENT_SERVICE}@${await agentDigest(laptop)}`);

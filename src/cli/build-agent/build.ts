@@ -1,0 +1,36 @@
+import { accessSync, constants, existsSync, statSync } from 'node:fs';
+import { dirname, join, resolve } from 'node:path';
+import { pathToFileURL } from 'node:url';
+import { messageChain } from '../../lib/errors/base.js';
+import { CommandError } from '../../lib/errors/command-error.js';
+import { packageFolder } from '../../lib/files/build-version.js';
+import type { CommandResult } from '../command-result.js';
+
+interface Assembly {
+  buildAgentImage(archive: string): Promise<string>;
+}
+
+/** Builds the agent's image with the scripts that assemble all our images. No bundle contains those. */
+export async function buildAgent(output: string): Promise<CommandResult> {
+  const script = join(packageFolder(), 'scripts/assembly/agent-image.mjs');
+  if (!existsSync(script))
+    throw new CommandError('USAGE', 'only the npm package builds images. Install it as docs/guides/installing.md says');
+  const archive = resolve(output);
+  requireWritable(archive);
+  // An exit removes the temporary folders, and death by a signal would leave them.
+  process.once('SIGINT', () => process.exit(130)).once('SIGTERM', () => process.exit(143));
+  const assembly = (await import(pathToFileURL(script).href)) as Assembly;
+  const digest = await assembly.buildAgentImage(archive).catch((error: unknown) => {
+    throw new CommandError('USAGE', messageChain(error));
+  });
+  return { json: { archive, digest }, text: [archive, digest] };
+}
+
+function requireWritable(archive: string): void {
+  try {
+    accessSync(`${dirname(archive)}/`, constants.W_OK);
+    if (statSync(archive, { throwIfNoEntry: false })?.isFile() === false) throw new Error('it is not a regular file');
+  } catch (error) {
+    throw new CommandError('USAGE', `cannot write ${archive}: ${messageChain(error)}. Name another file with --output`);
+  }
+}
