@@ -151,23 +151,25 @@ const DISAGREEMENTS: Readonly<
   'outer certification type': EXACT,
 };
 
-test('the independent verifier agrees on every generated case, or disagrees for the reason known', () => {
-  const cases = differentialCases();
-  const seen = new Map<string, number>();
-  for (const { kind, quote: bytes, collateral: documents, now } of cases) {
-    const results = { kind, ours: ours(bytes, documents, now), theirs: theirs(bytes, documents, now) };
-    const known = DISAGREEMENTS[kind];
-    if (known === undefined) expect(results).toEqual({ ...results, ours: results.theirs });
-    else expect(results).toEqual({ kind, ours: known.ours ?? 'refused', theirs: known.theirs });
-    seen.set(kind, (seen.get(kind) ?? 0) + 1);
+const CASES = differentialCases();
+const KINDS = Map.groupBy(CASES, ({ kind }) => kind);
+
+// The other verifier needs a tenth of a second for a case, so one time limit cannot hold for all of them.
+test.for([...KINDS])('the independent verifier agrees, or disagrees for the reason known: %s', ([kind, cases]) => {
+  const known = DISAGREEMENTS[kind];
+  for (const { quote: bytes, collateral: documents, now } of cases) {
+    const results = { ours: ours(bytes, documents, now), theirs: theirs(bytes, documents, now) };
+    if (known === undefined) expect(results.ours).toBe(results.theirs);
+    else expect(results).toEqual({ ours: known.ours ?? 'refused', theirs: known.theirs });
   }
-  expect(Object.keys(DISAGREEMENTS).filter((kind) => !seen.has(kind))).toEqual([]);
-  const disagreeing = [...seen].reduce((sum, [kind, count]) => sum + (kind in DISAGREEMENTS ? count : 0), 0);
-  remark(
-    `differential: ${cases.length} generated cases, ${cases.length - disagreeing} agree, ${disagreeing} disagree as explained`,
-  );
-  expect(cases.length).toBeGreaterThanOrEqual(200);
-}, 120_000);
+});
+
+test('every known disagreement has a case', () => {
+  expect(Object.keys(DISAGREEMENTS).filter((kind) => !KINDS.has(kind))).toEqual([]);
+  const disagreeing = CASES.filter(({ kind }) => kind in DISAGREEMENTS).length;
+  remark(`differential: ${CASES.length} generated cases, ${disagreeing} of them with a known disagreement`);
+  expect(CASES.length).toBeGreaterThanOrEqual(200);
+});
 
 test('the independent verifier agrees on every recorded quote', async () => {
   const compared: string[] = [];
