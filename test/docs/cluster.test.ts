@@ -83,8 +83,9 @@ it('two services call each other through three renewals with no failed call, and
     expect(new Set(outcomes.slice(outcomes.indexOf(stamp)))).toEqual(new Set([stamp]));
     expect(new Set(lines(/^stamped/))).toEqual(new Set([`stamped for ${peer.spiffeId}`]));
   }
-  expect(pair[0]?.lines(/^refused/).join()).toContain(`${stranger.spiffeId} is not among the peers`);
-  expect(misledLines(/^failed/).join()).toContain(`${stranger.spiffeId} is not among the peers`);
+  const refusal = `${stranger.spiffeId} is not among the peers`;
+  await eventually(() => expect(pair[0]?.lines(/^refused/).join()).toContain(refusal));
+  await eventually(() => expect(misledLines(/^failed/).join()).toContain(refusal));
   expect([...thirdLines(/^(got|stamped)/), ...misledLines(/^got/)]).toEqual([]);
 }, 120_000);
 

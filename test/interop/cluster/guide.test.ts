@@ -126,21 +126,27 @@ it('three services outlive three renewals with no failed call, and refuse a stra
     expect(services.map(({ own, serials }) => serials.add(serialOf(own.member)).size > 3)).toEqual([true, true, true]),
   );
   for (const { olderCaller, own } of services) {
-    expect((await call(own.older.dstackSock, 'http://localhost/GetSvid', {})).json).toMatchObject({
-      code: 'MEASUREMENT_NOT_FOUND',
-    });
+    // Three renewals can be over just before the last certificate of the older version ends.
+    await eventually(async () =>
+      expect((await call(own.older.dstackSock, 'http://localhost/GetSvid', {})).json).toMatchObject({
+        code: 'MEASUREMENT_NOT_FOUND',
+      }),
+    );
     await eventually(() => expect(olderCaller.outcomes.slice(-8).join()).not.toContain('got the stamp'));
   }
 
   for (const { outcomes, stamp, refusals, strangeCaller, misled } of services) {
+    // gRPC waits ever longer before it connects again to a server that was not there yet.
+    await eventually(() => expect(refusals.join()).toContain(stranger.spiffeId));
+    await eventually(() =>
+      expect(misled.outcomes.join()).toMatch(
+        /is another application|hostname verification|not in peer certificate|is not among the peers/i,
+      ),
+    );
     const calls = outcomes.length;
     await eventually(() => expect(outcomes.length).toBeGreaterThan(calls));
     // Calls fail until the peer listens.
     expect(new Set(outcomes.slice(outcomes.indexOf(stamp)))).toEqual(new Set([stamp]));
-    expect(refusals.join()).toContain(stranger.spiffeId);
-    expect(misled.outcomes.join()).toMatch(
-      /is another application|hostname verification|not in peer certificate|is not among the peers/i,
-    );
     expect([...strangeCaller.outcomes, ...misled.outcomes].join()).not.toContain('got the stamp');
   }
 });
