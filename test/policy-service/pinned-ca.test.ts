@@ -2,6 +2,7 @@ import { writeFileSync } from 'node:fs';
 import { join } from 'node:path';
 import { getCACertificates, setDefaultCACertificates } from 'node:tls';
 import { describe, expect, it, onTestFinished } from 'vitest';
+import { sparePort } from '../../src/cli/dev/free-port.js';
 import { tryPolicy } from '../../src/cli/kms/check/policy.js';
 import { completedConfig } from '../support/kms/completed-config.js';
 import { pinWarnings } from '../../src/kms/health/pin-endings.js';
@@ -50,7 +51,7 @@ const coreWith = (webhook: object) => ({ auth_api: { type: 'webhook', webhook } 
 it('a KMS releases nothing on the word of a public CA, and goes on under the spare', async () => {
   trustPublicCa();
   const [app, workspace, tls] = [testApp('pinned'), replicaWorkspace(), await filesWith(pem(issuedBy(OWN)))];
-  const first = await serving({}, { policy: workspace.policyFile, tls });
+  const first = await serving({}, { policy: workspace.policyFile, tls, port: await sparePort() });
   const { policy, url } = first;
   let { service } = first;
   const core = coreWith({ url, ca: pem(OWN, SPARE) });

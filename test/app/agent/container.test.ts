@@ -7,6 +7,7 @@ import { parse } from 'smol-toml';
 import { afterEach, describe, expect, it } from 'vitest';
 import { DstackClient, DstackClientV1 } from '../../../sdk/typescript/src/index.js';
 import { type AgentOverrides, createGuestAgentApp } from '../../../src/app/agent/guest-agent.js';
+import { sparePort } from '../../../src/cli/dev/free-port.js';
 import { parseAgentConfig } from '../../../src/guest-agent/config/agent-config.js';
 import { mergeDocuments } from '../../../src/lib/config/merge.js';
 import { sha256 } from '../../../src/lib/crypto/sha256.js';
@@ -56,7 +57,10 @@ const post = async (socket: string, method: string, body: object) =>
 /** A machine that has booted with the keys of a KMS, and whose keys file names no epochs, as on a stock image. */
 async function bootedMachine() {
   const core = { image: { verify: false }, identity: { issuer: 'https://issuer.example.com' } };
-  const kms = await startSource(core, []);
+  const { app, workspace } = await startSource(core, []);
+  await app.stop(0);
+  // Nothing else takes this port while the KMS is away.
+  const kms = await Replica.start({ core, workspace, port: await sparePort(), endsWith: stops });
   const root = await newestRoot(kms.workspace);
   const compose = { key_provider: 'kms', key_provider_id: root.ca_pubkey };
   const files = agentDirectory({ kmsUrls: [kms.url], withKeys: false, compose });
@@ -84,8 +88,7 @@ async function bootedMachine() {
     );
   }
   await boot();
-  const restartKms = () => new Replica({ core, workspace: kms.workspace, port: kms.port, endsWith: stops }).start();
-  return { kms, files, owner, boot, restartKms, ofImage: new DstackClient(files.dstackSock) };
+  return { kms, files, owner, boot, ofImage: new DstackClient(files.dstackSock) };
 }
 
 describe('with a KMS', { timeout: 120_000 }, () => {
@@ -127,14 +130,14 @@ describe('with a KMS', { timeout: 120_000 }, () => {
   });
 
   it('gives keys and evidence while the KMS is away, and an identity once it is back', async () => {
-    const { kms, files, restartKms, ofImage } = await bootedMachine();
-    await kms.app.stop(0);
+    const { kms, files, ofImage } = await bootedMachine();
+    await kms.stop();
     const { client, socket, url } = await startContainer(files);
     expect(hex(await client.getKey('db'))).toBe(hex(await ofImage.getKey('db')));
     expect((await call(null, `${url}/attestation?challenge=01`)).status).toBe(200);
     const token = () => post(socket, 'GetToken', { audience: 'db' });
     expect(await token()).toMatchObject({ code: 'NOT_READY' });
-    await restartKms();
+    await kms.start();
     await expect.poll(token, { timeout: 60_000 }).toHaveProperty('token');
   });
 });

@@ -7,6 +7,7 @@ import { join } from 'node:path';
 import { onTestFinished } from 'vitest';
 import { createGuestAgentApp } from '../../../src/app/agent/guest-agent.js';
 import { DEFAULT_AMD_KDS_URL } from '../../../src/attestation/certificate-fetcher.js';
+import { sparePort } from '../../../src/cli/dev/free-port.js';
 import { runDoctor, type Surroundings } from '../../../src/cli/doctor/command.js';
 import type { DoctorOptions } from '../../../src/cli/doctor/settings.js';
 import { mergeDocuments } from '../../../src/lib/config/merge.js';
@@ -47,7 +48,9 @@ export async function doctor(
 /** A KMS that allows everybody, and the files of a guest that pins it. The agent is not started yet. */
 export async function site(files: DirectoryOptions = {}, core: Record<string, unknown> = {}) {
   const open = { ...STANDALONE, auth_api: { type: 'dev' } };
-  const { app: kms, url: kmsUrl, workspace } = await Replica.start({ core: open, overrides: {} });
+  // A test may stop the KMS, and put another server in its place.
+  const port = await sparePort();
+  const { app: kms, url: kmsUrl, workspace } = await Replica.start({ core: open, overrides: {}, port });
   const at = (name: string): string => join(workspace.directory, name);
   const pin = hex(readRootPin(readFileSync(join(workspace.keys, 'root-ca.crt'), 'utf8')));
   const directory = agentDirectory({

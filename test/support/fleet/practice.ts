@@ -44,7 +44,7 @@ export async function startPractice(
   const policyFile = typeof policy === 'string' ? workspace.paths.policy : policy.url;
   // The commands give an empty policy a revision.
   writeFileSync(workspace.paths.policy, policy === 'existing file' ? '{ "kms": {}, "chainId": 1 }\n' : '{}\n');
-  let service = await startPolicyService({ policy: policyFile, host: '127.0.0.1', port: 0 });
+  let service = await startPolicyService({ policy: policyFile, host: '127.0.0.1', port: await sparePort() });
   const head = await practiceFile(directory, service.url, `https://localhost:${ports[0]}`);
   writeFileSync(fleetFile, typeof policy === 'string' ? head : head.replace('"policy.json"', `"${policy.url}"`));
   const host = new PracticeHost(directory);
