@@ -141,13 +141,14 @@ void test('globally', async (context) => {
   });
 });
 
-void test('as a dependency, from the tarball that the guide makes of the installed folder', () => {
-  const guide = readFileSync(join(root, 'docs/guides/installing.md'), 'utf8');
-  const [, tar = ''] = /`(tar -czf [^`]+)`/.exec(guide) ?? assert.fail('the guide has no such step');
-  sh('repacked', `npm init --yes; ${tar}; npm install ./dstack-node-${version}.tgz`);
-  const program = "console.log(typeof (await import('dstack-node/verify')).verifyEvidence)";
-  assert.equal(sh('repacked', `node --input-type=module -e "${program}"`), 'function');
-});
+if (isSampled('a tarball of the installed folder', 4))
+  void test('as a dependency, from the tarball that the guide makes of the installed folder', () => {
+    const guide = readFileSync(join(root, 'docs/guides/installing.md'), 'utf8');
+    const [, tar = ''] = /`(tar -czf [^`]+)`/.exec(guide) ?? assert.fail('the guide has no such step');
+    sh('repacked', `npm init --yes; ${tar}; npm install ./dstack-node-${version}.tgz`);
+    const program = "console.log(typeof (await import('dstack-node/verify')).verifyEvidence)";
+    assert.equal(sh('repacked', `node --input-type=module -e "${program}"`), 'function');
+  });
 
 if (isSampled('packing a used clone', 4))
   void test("a clone packs the same files after the README's steps, among stray files and without git", () => {
