@@ -30,6 +30,7 @@ const COPIED = [
 ];
 const EMPTY_SCRIPTS = [
   'scripts/build-page.mjs',
+  'scripts/bundle-agent.mjs',
   'scripts/bundle-commands.mjs',
   'scripts/inline-jsonc-parser.mjs',
   'scripts/package-files.mjs',
