@@ -6,7 +6,7 @@ import { defineConfig, type TestUserConfig } from 'vitest/config';
 import { BaseSequencer, type TestSpecification } from 'vitest/node';
 import { capturePath, CAPTURES } from './test/support/conformance.js';
 import { ExercisedReporter } from './test/support/native/exercised-reporter.js';
-import { sampleOf } from './test/support/sample.js';
+import { isSample, sampleOf } from './test/support/sample.js';
 import { ShortReporter } from './test/support/short-reporter.js';
 
 /** `npm test -- slow` runs these, and `npm test` all others. */
@@ -99,7 +99,12 @@ const SUITES: Readonly<Record<string, TestUserConfig>> = {
     hookTimeout: 300_000,
   },
   cluster: { ...PREPARED, include: ['test/deploy/kms/*.test.ts'], testTimeout: 240_000 },
-  machine: { ...ON_MACHINES, include: ['test/machine/*.test.ts'] },
+  machine: {
+    ...ON_MACHINES,
+    include: ['test/machine/*.test.ts'],
+    // It waits for certificates to end, and the other suites have its scenarios as plain processes.
+    exclude: isSample() ? ['test/machine/mutual-tls.test.ts'] : [],
+  },
   cloud: { ...ON_MACHINES, include: ['test/cloud/*.test.ts'] },
   enclave: {
     ...PREPARED,

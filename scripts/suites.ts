@@ -5,8 +5,8 @@ interface Suite {
   readonly command: readonly string[];
   /** The whole JavaScript SDK is built first. */
   readonly needsSdk?: boolean;
-  /** This command runs first. */
-  readonly before?: readonly string[];
+  /** Gives a command that runs first, for those further arguments. */
+  readonly before?: (args: readonly string[]) => readonly string[];
 }
 
 export const vitest = (...args: string[]): string[] => ['node', 'node_modules/vitest/vitest.mjs', 'run', ...args];
@@ -17,7 +17,11 @@ export const SUITES: Readonly<Record<string, Suite>> = {
   conformance: { command: vitest('--mode', 'conformance') },
   compat: { command: ['node', 'scripts/compat/check.ts'], needsSdk: true },
   dependencies: { command: ['node', 'scripts/test-dependencies.ts'], needsSdk: true },
-  machine: { command: ['node', 'scripts/test-machine.ts'], needsSdk: true },
+  machine: {
+    command: ['node', 'scripts/test-machine.ts'],
+    needsSdk: true,
+    before: (args) => ['node', 'scripts/machine/mutual-tls-parts.ts', ...args],
+  },
   interop: { command: ['node', 'scripts/test-interop.mjs'] },
   generated: { command: vitest('--mode', 'generated') },
   'connect-conformance': { command: ['node', 'test/interop/connect-conformance/run.ts'] },
@@ -33,7 +37,7 @@ export const SUITES: Readonly<Record<string, Suite>> = {
   mutation: {
     command: ['node', 'scripts/mutation/run.ts'],
     needsSdk: true,
-    before: ['npm', 'ci', '--prefix', 'scripts/mutation', '--no-audit', '--ignore-scripts'],
+    before: () => ['npm', 'ci', '--prefix', 'scripts/mutation', '--no-audit', '--ignore-scripts'],
   },
   peer: { command: ['node', 'scripts/test-peer.mjs'] },
   runtimes: { command: ['node', 'test/interop/runtimes/run.ts'] },

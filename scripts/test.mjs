@@ -19,5 +19,5 @@ await build();
 const [name = 'quick', ...rest] = process.argv.slice(2);
 const suite = Object.hasOwn(SUITES, name) ? SUITES[name] : undefined;
 if (suite?.needsSdk) await compileSdk();
-if (suite?.before) runOrExit(suite.before);
+if (suite?.before) runOrExit(suite.before(rest));
 runOrExit([...(suite?.command ?? vitest(name)), ...rest]);

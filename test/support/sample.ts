@@ -2,6 +2,9 @@
 // value chooses. `.ci/run` sets it to the commit, so each commit tries other cases. Without it, every case runs.
 import { createHash } from 'node:crypto';
 
+/** Whether this run is a sample. */
+export const isSample = (): boolean => Boolean(process.env['TEST_SAMPLE']);
+
 /** A number from 0 to 1 that depends only on the seed and the name; 0 without a seed. */
 function lot(name: string): number {
   const seed = process.env['TEST_SAMPLE'];
