@@ -16,6 +16,7 @@ export async function buildAgent(output: string): Promise<CommandResult> {
   if (!existsSync(script))
     throw new CommandError('USAGE', 'only the npm package builds images. Install it as docs/guides/installing.md says');
   const archive = resolve(output);
+  if (output.endsWith('/')) throw new CommandError('USAGE', `--output takes a file, such as ${output}dstack-agent.tar`);
   requireWritable(archive);
   // An exit removes the temporary folders, and death by a signal would leave them.
   process.once('SIGINT', () => process.exit(130)).once('SIGTERM', () => process.exit(143));

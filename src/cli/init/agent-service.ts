@@ -22,6 +22,7 @@ import { listed } from '../shared/compose/warnings/application.js';
 import { isPinned } from '../shared/compose/warnings/images.js';
 import { onMachine } from '../shared/compose/warnings/paths.js';
 import type { CommandResult } from '../command-result.js';
+import { type Holders, holdersOf } from './agent-rights.js';
 import { volumeFaults } from './agent-volumes.js';
 
 /** Those settings of the image that decide whether others are valid. */
@@ -39,11 +40,11 @@ export function printAgentService(image: string): CommandResult {
   };
 }
 
-/**
- * @returns warnings
- * @throws CommandError REFUSED naming every fault
- */
-export function checkAgentService({ document, services }: ComposeSource, isDevelopment: boolean): string[] {
+/** @throws CommandError REFUSED naming every fault */
+export function checkAgentService(
+  { document, services }: ComposeSource,
+  isDevelopment: boolean,
+): { warnings: string[]; holders: Holders[] } {
   const faults = [...services].flatMap(([name, service]) =>
     listOf(service['ports']).some((entry) => publishesTcp(entry, AGENT_PORT))
       ? [
@@ -52,13 +53,20 @@ export function checkAgentService({ document, services }: ComposeSource, isDevel
       : [],
   );
   const agent = services.get(AGENT_SERVICE);
+  for (const [name, service] of services)
+    if (name !== AGENT_SERVICE && isLikeAgent(service))
+      faults.push(`services.${name}: the agent is checked only under the name ${AGENT_SERVICE}; rename this service`);
   const warnings: string[] = [];
+  const holders: Holders[] = [];
   if (agent !== undefined) {
     const at = `services.${AGENT_SERVICE}`;
     for (const [key, fault] of faultsOf(agent, isDevelopment)) faults.push(`${at}.${key}: ${fault}`);
     try {
       const settings = settingsOf(agent, tableOf(document['configs']));
-      if (settings !== null) faults.push(...volumeFaults(agent, { document, services }, settings));
+      if (settings !== null) {
+        faults.push(...volumeFaults(agent, { document, services }, settings));
+        holders.push(...holdersOf(agent, services, settings));
+      }
       const weak = settings === null ? [] : agentWeakChoices(settings);
       if (weak.length > 0) warnings.push(`${at}.configs: these settings give up a protection: ${listed(weak)}`);
     } catch (error) {
@@ -66,7 +74,7 @@ export function checkAgentService({ document, services }: ComposeSource, isDevel
       faults.push(`${at}.configs: ${messageChain(error).replaceAll(/\n\s*/g, ' ')}`);
     }
   }
-  if (faults.length === 0) return warnings;
+  if (faults.length === 0) return { warnings, holders };
   const lines = [
     'these faults concern the agents of the machine; nothing was written',
     ...faults.map((one) => `  ${one}`),
@@ -74,6 +82,15 @@ export function checkAgentService({ document, services }: ComposeSource, isDevel
   throw new CommandError(
     'REFUSED',
     [...lines, '`dstack init --print-agent <image>` prints a correct service.'].join('\n'),
+  );
+}
+
+/** True if the service has the mounts that the agent needs, and its settings or the folder of its socket. */
+function isLikeAgent(service: Table): boolean {
+  const targets = mountsOf(service).map(({ target }) => target);
+  const hasSettings = listOf(service['configs']).some((entry) => tableOf(entry)['target'] === AGENT_SETTINGS);
+  return (
+    targets.includes(IMAGE_SOCKET) && targets.includes(HOST_SHARED) && (hasSettings || targets.includes('/run/dstack'))
   );
 }
 
@@ -95,6 +112,7 @@ function* faultsOf(agent: Table, isDevelopment: boolean): Iterable<readonly [key
   if ('env_file' in agent)
     yield ['env_file', 'the host could choose its variables; write fixed values under environment'];
   if (!/^(0|root)(:|$)/.test(String(agent['user'] ?? 0))) yield ['user', 'only root can read the keys; take it out'];
+  if ('profiles' in agent) yield ['profiles', 'the machine would not start the agent; take it out'];
   if ('working_dir' in agent)
     yield ['working_dir', 'the agent would obey a dstack.toml that it finds there; take it out'];
   if (agent['network_mode'] === 'host')

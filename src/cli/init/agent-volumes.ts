@@ -1,32 +1,23 @@
 // A volume is the only boundary around what the agent's container gives out. So each volume holds one right, and a
 // container has the rights of the volumes that it mounts.
-import { posix } from 'node:path';
 import type { AgentConfig } from '../../guest-agent/config/agent-config.js';
-import { AGENT_SERVICE, HOST_SHARED, MAIN_VOLUME } from '../shared/compose/agent-service.js';
+import { AGENT_SERVICE, MAIN_VOLUME } from '../shared/compose/agent-service.js';
 import type { ComposeSource } from '../shared/compose/docker-compose.js';
 import { type Mount, mountsOf } from '../shared/compose/short-forms.js';
 import { type Table, tableOf, textsOf } from '../shared/compose/tree.js';
-import { mountsImageSocket } from '../shared/compose/warnings/agent-service.js';
-import { onMachine } from '../shared/compose/warnings/paths.js';
+import { hasEveryKey, mountOfRight, type Right, rightsOf } from './agent-rights.js';
 
 type Compose = Pick<ComposeSource, 'document' | 'services'>;
-
-interface Right {
-  readonly kind: 'main socket' | 'restricted socket' | 'folder of PEM files' | 'token';
-  /** In the agent's container. */
-  readonly path: string;
-}
 
 const AT = `services.${AGENT_SERVICE}.volumes`;
 
 /** Gives the faults of all services' volumes, each with its place. */
 export function* volumeFaults(agent: Table, compose: Compose, settings: AgentConfig): Iterable<string> {
-  const mounts = mountsOf(agent).toSorted((a, b) => b.target.length - a.target.length);
   const rights = rightsOf(settings);
   const byVolume = new Map<string, Right>();
   for (const right of rights) {
     const { kind, path } = right;
-    const mount = mounts.find(({ target }) => isWithin(posix.resolve('/', target), path));
+    const mount = mountOfRight(agent, right);
     if (mount === undefined) {
       // Beside other rights, the main socket may stay inside the container.
       if (kind !== 'main socket' || rights.length === 1)
@@ -63,7 +54,7 @@ function* clientFaults({ document, services }: Compose, byVolume: ReadonlyMap<st
         yield `services.${name}.volumes: it could replace the agent's socket or files in the volume ${source}; add :ro to that mount`;
     }
     if (mounts.some(({ source }) => byVolume.get(source)?.kind === 'restricted socket') && hasEveryKey(service))
-      yield `services.${name}.volumes: its restricted socket restricts nothing, since another mount gives it every key; take one of them out`;
+      yield `services.${name}.volumes: its restricted socket restricts nothing, since another mount, privileged or pid gives it every key; take that out`;
   }
   if ('include' in document) return;
   for (const [source, { kind, path }] of unused)
@@ -72,22 +63,3 @@ function* clientFaults({ document, services }: Compose, byVolume: ReadonlyMap<st
 
 /** The services whose mounts this one takes. */
 const lendersOf = (service: Table): string[] => textsOf(service['volumes_from']).map((from) => from.replace(/:.*/, ''));
-
-function rightsOf({ internal, sockets, identity: { directory, tokens } }: AgentConfig): Right[] {
-  const listening = (kind: Right['kind'], listener: Pick<AgentConfig['sockets'][number], 'address'> | null): Right[] =>
-    listener?.address.kind === 'unix' ? [{ kind, path: listener.address.path }] : [];
-  return [
-    ...listening('main socket', internal),
-    ...sockets.flatMap((socket) => listening('restricted socket', socket)),
-    ...(directory === null ? [] : [{ kind: 'folder of PEM files', path: directory } as const]),
-    ...tokens.map(({ file }) => ({ kind: 'token', path: file }) as const),
-  ];
-}
-
-const isWithin = (folder: string, path: string): boolean => !posix.relative(folder, path).startsWith('..');
-
-const mountsKeys = (service: Table): boolean =>
-  mountsOf(service).some(({ type, source }) => type === 'bind' && isWithin(onMachine(source), onMachine(HOST_SHARED)));
-
-const hasEveryKey = (service: Table): boolean =>
-  mountsOf(service).some(({ source }) => source === MAIN_VOLUME) || mountsImageSocket(service) || mountsKeys(service);

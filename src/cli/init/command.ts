@@ -15,6 +15,7 @@ import { hasLeaked, isPending, leakedPinWarning } from '../shared/development/ro
 import { replaceUserFile } from '../replace-file.js';
 import { readNamed } from '../run-command.js';
 import { table } from '../table.js';
+import type { Holders } from './agent-rights.js';
 import { checkAgentService } from './agent-service.js';
 import { manifestChanges, memberChanges } from './changes.js';
 import { filesLeftOut, usualComposeFile } from '../shared/compose/compose-files.js';
@@ -80,7 +81,7 @@ export async function init(given: string | undefined, options: InitOptions, io: 
     { expected: published, previous },
     { ...options, appId: chosenId },
   );
-  const ofAgent = checkAgentService(compose, target.isDevelopment);
+  const { warnings: ofAgent, holders } = checkAgentService(compose, target.isDevelopment);
   if (!target.isDevelopment) checkProduction(compose, manifest.members, expected, settings.insecureUnmeasured);
   const runningId = ownDevelopmentId(succession);
   if (runningId !== undefined && runningId !== expected.appId)
@@ -172,11 +173,23 @@ export async function init(given: string | undefined, options: InitOptions, io: 
         ...(hasDotenv ? [['left out', '.env; its values reach the machine through `dstack env seal`']] : []),
         ...(kept.length > 0 ? [['kept', `${kept.join(', ')}, from the previous ${APP_COMPOSE}`]] : []),
       ]),
+      ...(holders.length > 0 ? ['services that get', ...table(holders.map(rowOfHolders))] : []),
       ...(changes.length > 0 ? ['changes', ...table(changes)] : []),
     ],
-    json: { appId, composeHash, allowedEnvs, written, warnings, kept, changes: changes.map((row) => row.join(' ')) },
+    json: {
+      appId,
+      composeHash,
+      allowedEnvs,
+      written,
+      warnings,
+      kept,
+      holders,
+      changes: changes.map((row) => row.join(' ')),
+    },
   };
 }
+
+const rowOfHolders = ({ right, services }: Holders): string[] => [right, services.join(', ') || 'none'];
 
 function readPublished(folder: string): ExpectFile {
   try {

@@ -71,6 +71,11 @@ it.each<[string, Change]>([
   ['web.volumes', withRights({ volumes: ['own:/run/dstack:ro', 'dstack:/run/all:ro'] })],
   ['web.volumes', withRights({ volumes: ['own:/run/dstack:ro', `${SHARED}:ro`] })],
   ['web.volumes', { web: { volumes: [VOLUME] } }],
+  ['web.volumes', withRights({ volumes: ['own:/run/dstack:ro', '/var/lib/docker:/backup:ro'] })],
+  ['web.volumes', withRights({ ...OWN, privileged: true })],
+  ['web.volumes', withRights({ ...OWN, pid: 'service:dstack-agent' })],
+  ['dstack-agent.profiles', { agent: { profiles: ['debug'] } }],
+  ['agent', { top: { services: { agent: printed.services['dstack-agent'], web: { image: IMAGE } } } }],
   ['web.volumes', withRights({ volumes: ['own:/run/own'] }, TOKEN)],
   ['web.volumes_from', { web: { volumes_from: ['dstack-agent:ro'] } }],
   ['log.volumes_from', { others: { log: { image: IMAGE, volumes_from: ['web'] } } }],
@@ -127,6 +132,19 @@ it.each<[string, Change]>([
   ['a second boot keeps the old file', { ...withSettings('[identity]'), agent: { ...withSettings('').agent } }],
 ])('warns: %s', async (warning, change) => {
   expect((await (await application(change)).init(production)).warnings).toEqual([expect.stringContaining(warning)]);
+});
+
+it('shows which services get each right, also by extends', async () => {
+  const others = {
+    uploader: { image: IMAGE, ...OWN },
+    heir: { extends: { service: 'web' }, volumes: ['own:/run/own:ro'] },
+    idle: { image: IMAGE },
+  };
+  const { init } = await application({ ...withRights({}, TOKEN), others });
+  expect((await init(production)).holders).toEqual([
+    { right: 'every key', services: ['web', 'heir'] },
+    { right: 'the token /run/own/token', services: ['uploader', 'heir'] },
+  ]);
 });
 
 it('only warns of an image without a digest for development', async () => {
