@@ -113,19 +113,24 @@ function readPinned(workspace: Workspace, file: string, say?: Say): AppCompose {
 function record(directory: string, file: string, compose: AppCompose, say?: Say): { name: string; appId: string } {
   const manifest = readManifest(directory);
   const { applications = {} } = manifest;
+  const published = publishedId(file, compose.name);
   let known = applications[file] ?? {
     name: folderName(compose.name, Object.values(applications)),
-    appId: publishedId(file, compose.name) ?? firstAppId(hex(compose.hash)),
+    appId: published ?? firstAppId(hex(compose.hash)),
     composeHashes: [],
   };
   const others = otherApplications(directory, manifest, file, compose);
   // Only a file that shares its id takes a later one from `dstack init`. Any other keeps its keys and its data.
-  const chosen = others.some(({ appId }) => appId === known.appId) ? publishedId(file, compose.name) : null;
+  const chosen = others.some(({ appId }) => appId === known.appId) ? published : null;
   if (chosen !== null && chosen !== known.appId) {
     say?.(
       `${known.name} no longer shares the application id ${known.appId}. It takes that of its ${EXPECT}, and gets other keys.`,
     );
     known = { ...known, appId: chosen, composeHashes: [] };
+  } else if (published !== null && published !== known.appId) {
+    say?.(
+      `${known.name} keeps the id ${known.appId}, with its keys and data. Its ${EXPECT} has ${published}. If a peer names that id, start a new system with another --dir.`,
+    );
   }
   for (const warning of sharedIdWarnings(file, compose, known.appId, others)) say?.(warning);
   const composeHashes = [...new Set([...known.composeHashes, hex(compose.hash)])];

@@ -55,4 +55,9 @@ it('copies of the example share keys only by decision', { timeout: 240_000 }, as
   const separate = await type(`dstack dev --dir system ${BOTH} -- true`);
   expect(separate).not.toContain('have one application id');
   expect(idsIn(separate)).toEqual([idOf('pay'), idOf('hello')]);
+  expect(separate).toContain(
+    `mail keeps the id ${idOf('hello')}, with its keys and data. Its expect.json has ${idOf('mail')}`,
+  );
+  const fresh = await type('dstack dev --dir fresh --compose mail/docker-compose.yaml -- true');
+  expect(idsIn(fresh)).toEqual([idOf('mail')]);
 });
