@@ -4,7 +4,7 @@ import { join } from 'node:path';
 import { setTimeout as delay } from 'node:timers/promises';
 import type { Workspace } from '../../src/cli/dev/workspace.js';
 import { backupFleet, rotateFleet } from '../../src/cli/fleet/commands.js';
-import { editPolicies } from '../../src/cli/policy/edit.js';
+import { editPolicy } from '../../src/cli/policy/edit.js';
 import { logDirectories } from '../../src/kms/audit/epoch-logs.js';
 import { verifyLog } from '../../src/kms/audit/verify-log.js';
 import { valueAt } from '../../src/lib/config/merge.js';
@@ -108,7 +108,7 @@ const fleetOf = ({ system }: SoakedServices) => ({ file: join(system.directory, 
 async function disturb(services: SoakedServices, tally: Tally, cycle: number, cycleMs: number): Promise<void> {
   const { system, replicas, agents, pccs, withoutPolicy } = services;
   pccs.isAway = cycle % 2 === 1;
-  await editPolicies([system.policyFile], (policy) => policy.add(['osImages'], String(cycle).padStart(64, 'e')));
+  await editPolicy(system.policyFile, (policy) => policy.add(['osImages'], String(cycle).padStart(64, 'e')));
   for (const { pid } of [...replicas, ...agents]) process.kill(pid, 'SIGHUP');
   if (cycle === ROTATION_CYCLE) {
     await rotateFleet(fleetOf(services), () => undefined);

@@ -1,16 +1,14 @@
-// A numbered policy file, which releases store since 0.6.0, and what `send-policy` and a KMS remember of it.
+// A numbered policy file, which releases store since 0.6.0, and what a KMS remembers of it.
 import assert from 'node:assert/strict';
-import { spawnSync } from 'node:child_process';
-import { cpSync, mkdirSync, readFileSync, writeFileSync } from 'node:fs';
-import { basename, join, resolve } from 'node:path';
+import { cpSync, mkdirSync } from 'node:fs';
+import { basename, resolve } from 'node:path';
 import { type Checkout, readJson } from './checkout.ts';
 import type { Observer } from './fleet.ts';
 import { hashOf } from './practice-fleet.ts';
 import { getKey, withKms } from './services.ts';
 
-const MASTER = 'numbered/master.json';
-const COPY = 'numbered/copy.json';
-/** The master as it was sent the first time. */
+const POLICY = 'numbered/master.json';
+/** An earlier revision. */
 const EARLIER = 'numbered/earlier.json';
 const KEYS = 'numbered/keys';
 
@@ -39,42 +37,27 @@ export function askKms(checkout: Checkout, keys: string, authApi: object): Promi
 const askUnder = (checkout: Checkout, path: string) =>
   askKms(checkout, KEYS, { type: 'file', file: { path: resolve(path) } });
 
-function send(checkout: Checkout, status: number): string {
-  const result = spawnSync(join(checkout.root, 'deploy/policy/send-policy'), [MASTER, COPY], { encoding: 'utf8' });
-  assert.equal(result.status, status, result.stderr);
-  return result.stderr;
-}
-
 export async function writePolicyRevisions(release: Checkout): Promise<void> {
   mkdirSync('numbered');
-  cpSync('dev/policy.json', MASTER);
-  await release.dstack(`policy renumber --policy ${MASTER}`);
-  await release.dstack(`policy allow ${versionOf('revoked')} --gcp-project 123456789012 --policy ${MASTER}`);
-  for (const path of [COPY, EARLIER]) cpSync(MASTER, path);
-  send(release, 0);
-  await release.dstack(`policy allow ${versionOf('kept')} --platform tdx --policy ${MASTER}`);
-  await release.dstack(`policy revoke ${versionOf('revoked')} --policy ${MASTER}`);
-  send(release, 0);
+  cpSync('dev/policy.json', POLICY);
+  await release.dstack(`policy renumber --policy ${POLICY}`);
+  await release.dstack(`policy allow ${versionOf('revoked')} --gcp-project 123456789012 --policy ${POLICY}`);
+  cpSync(POLICY, EARLIER);
+  await release.dstack(`policy allow ${versionOf('kept')} --platform tdx --policy ${POLICY}`);
+  await release.dstack(`policy revoke ${versionOf('revoked')} --policy ${POLICY}`);
   copyKeys(KEYS);
-  assert.ok('key' in (await askUnder(release, COPY)));
+  assert.ok('key' in (await askUnder(release, POLICY)));
 }
 
 export async function readPolicyRevisions(checkout: Checkout, observer: Observer): Promise<void> {
   observer.value('the revision that a KMS has seen of its file', await recordedRevisions(checkout, KEYS));
-  observer.value('a numbered policy', await observer.command('policy list', `--policy ${MASTER}`));
+  observer.value('a numbered policy', await observer.command('policy list', `--policy ${POLICY}`));
   assert.ok('code' in (await askUnder(checkout, EARLIER)));
 
-  // Only the record of the last sending shows that this master is old, since the copy has gone back too.
-  const newest = readFileSync(MASTER);
-  for (const path of [MASTER, COPY]) cpSync(EARLIER, path);
-  assert.match(send(checkout, 1), /lacks revision 4/);
-  // Only the sums of earlier sendings show that this copy has no edit of its own.
-  writeFileSync(MASTER, newest);
-  await observer.command('policy allow', `${versionOf('later')} --policy ${MASTER}`);
-  send(checkout, 0);
-  const { revision, lineage } = readJson(COPY);
+  await observer.command('policy allow', `${versionOf('later')} --policy ${POLICY}`);
+  const { revision, lineage } = readJson(POLICY);
   observer.value('a numbered policy after an edit', { revision, lineage });
-  const answer = await askUnder(checkout, COPY);
+  const answer = await askUnder(checkout, POLICY);
   assert.ok('key' in answer);
   observer.value('the key under the edited policy', answer);
 }

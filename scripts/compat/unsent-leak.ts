@@ -1,9 +1,7 @@
 // What a fleet's workstation stores since 0.5.0. In this folder the policy service has a copy of its own, and the
-// mark of an application's leak is in the master but has not been sent.
-import assert from 'node:assert/strict';
-import { execFileSync } from 'node:child_process';
+// mark of an application's leak is in the fleet's file but not in that copy. The folder of 0.7 also has a
+// pending-edits.json, and `policy` as a list.
 import { cpSync, globSync, readFileSync, rmSync, writeFileSync } from 'node:fs';
-import { join } from 'node:path';
 import type { Checkout, Untyped } from './checkout.ts';
 import type { Observer } from './fleet.ts';
 import { APPS, PracticeFleet } from './practice-fleet.ts';
@@ -14,17 +12,12 @@ const COPY = 'unsent/policy.json';
 const LOG = 'unsent/audit/kms-c';
 const MARK_LEAK = `rotate --leaked --app ${APPS.marked} --to 2`;
 
-function sendPolicy(checkout: Checkout): void {
-  execFileSync(join(checkout.root, 'deploy/policy/send-policy'), [MASTER, COPY], { stdio: 'pipe' });
-}
-
 export async function writeUnsentLeak(release: Checkout): Promise<void> {
   cpSync('replicated', 'unsent', { recursive: true, filter: (path) => !path.endsWith('.sock') });
   cpSync(COPY, MASTER);
-  writeFileSync(FILE, readFileSync(FILE, 'utf8').replace('["policy.json"]', '["master.json"]'));
+  writeFileSync(FILE, readFileSync(FILE, 'utf8').replace('"policy.json"', '"master.json"'));
   const fleet = new PracticeFleet('unsent', release);
   await fleet.running(release, async () => {
-    sendPolicy(release);
     await fleet.keyOf('c', 'marked-2');
     // A second setup tells the commands that a machine has lost its disk.
     const [machine] = await release.call('readMachines', await release.call('readFleetFile', FILE));
@@ -50,11 +43,8 @@ export async function readUnsentLeak(checkout: Checkout, observer: Observer): Pr
     for (const { code } of findings as Untyped[]) observer.value(`a finding ${when}`, code);
   };
   await fleet.running(checkout, async () => {
-    // Only pending-edits.json explains why the master differs from the policy in force.
     await observeFindings('before the sending', 'status', 1);
-    // Without its record, the script would refuse the copy.
-    sendPolicy(checkout);
-    assert.equal(readFileSync(COPY, 'utf8'), readFileSync(MASTER, 'utf8'));
+    cpSync(MASTER, COPY);
     await observeFindings('at the end of the leak', MARK_LEAK, 0);
     observer.value('after the sending, kms-d gives marked-2', await fleet.keyOf('d', 'marked-2'));
   });

@@ -63,7 +63,7 @@ const PARTS: Readonly<Record<string, readonly Row[]>> = {
     },
     {
       codes: ['POLICY_BEHIND'],
-      text: 'The service has a lower revision than the master copy. Send the master copy with `send-policy`. If the policy is in a database, make the service read the one that `fleet.toml` names.',
+      text: 'The replicas decide by an earlier revision than that in `policy`. Make the policy service [read that very file or database](docs/reference/fleet-file.md#the-policy-in-force).',
     },
     {
       codes: ['REVISION_MISSED'],
@@ -82,12 +82,8 @@ const PARTS: Readonly<Record<string, readonly Row[]>> = {
       text: 'No replica serves, so the file cannot be compared. Leave the lost ones out.',
     },
     {
-      codes: ['POLICY_UNDELIVERED'],
-      text: 'The file has edits of the commands that are not in force. [Send it](docs/guides/policy-service.md#change-the-policy) to the policy service.',
-    },
-    {
       codes: ['POLICIES_DIFFER', 'POLICY_MISTAKE'],
-      text: 'Two files or two replicas have different policies, or a file has a mistake.',
+      text: 'Two replicas have different policies, or the policy has a mistake.',
     },
     {
       codes: ['POLICY_WENT_BACK'],

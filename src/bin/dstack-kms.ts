@@ -9,7 +9,7 @@ import { runProgram } from '../cli/run-program.js';
 const program = rootCommand()
   .description('KMS and Onboard services of the dstack confidential-computing platform (lean build)')
   .addCommand(kmsCommand())
-  .addCommand(policyCommand())
+  .addCommand(policyCommand(null))
   .addCommand(auditCommand())
   .addCommand(configCommand())
   .showHelpAfterError('This lean build has only kms, policy, audit and config. The build without --lean has all.');

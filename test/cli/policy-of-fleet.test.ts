@@ -18,18 +18,30 @@ function folderWith(fleetFile: string) {
   return { cwd, allowing };
 }
 
-it('edits every policy file of fleet.toml and names them, whatever else is wrong in that file', async () => {
-  const { cwd, allowing } = folderWith('policy = ["a.json", "b.json"]\nmistyped = 1');
-  expect(await policyCommand(ALLOW, { cwd })).toMatch(/Using the policy of fleet.toml: \S+a.json and \S+b.json/);
-  expect(allowing()).toEqual(['a.json', 'b.json']);
+const REVOKE = `revoke --compose-hash ${version(1)}`;
+
+it.each(['"a.json"', '["a.json"]'])('edits policy = %s, whatever else is wrong in fleet.toml', async (value) => {
+  const { cwd, allowing } = folderWith(`policy = ${value}\nmistyped = 1`);
+  expect(await policyCommand(ALLOW, { cwd })).toMatch(/Using the policy of fleet.toml: \S+a.json\n/);
+  expect(allowing()).toEqual(['a.json']);
   expect(await policyCommand('list', { cwd })).toContain(version(1));
-  expect(await policyCommand(`revoke --compose-hash ${version(1)}`, { cwd })).toContain('until you send the file');
+  expect(await policyCommand(REVOKE, { cwd }, 4)).toMatch(/saved, but not known to be in force.*mistyped/s);
   expect(allowing()).toEqual([]);
 });
 
-it('leaves the meaning of --policy and --copy alone, and gives a service no default', async () => {
+it('names the upgrade step for several files, and saves a revocation in each that is given', async () => {
   const { cwd, allowing } = folderWith('policy = ["a.json", "b.json"]');
-  expect(await policyCommand(`${ALLOW} --copy a.json`, { cwd }, 2)).toContain('--copy needs --policy');
+  for (const name of ['a.json', 'b.json']) await policyCommand(`${ALLOW} --policy ${name}`, { cwd });
+  expect(await policyCommand(REVOKE, { cwd }, 2)).toMatch(/keep only the database or the file.*--policy/);
+  for (const name of ['a.json', 'b.json']) await policyCommand(`${REVOKE} --policy ${name}`, { cwd }, 4);
+  expect(allowing()).toEqual([]);
+  writeFileSync(join(cwd, 'fleet.toml'), 'policy = "a.json"');
+  await policyCommand(ALLOW, { cwd });
+  await policyCommand(REVOKE, { cwd });
+});
+
+it('leaves the meaning of --policy alone, and gives a service no default', async () => {
+  const { cwd, allowing } = folderWith('policy = "a.json"');
   expect(await policyCommand(`${ALLOW} --policy b.json`, { cwd })).not.toContain('Using');
   expect(await policyCommand('serve --listen 127.0.0.1:0', { cwd }, 2)).toContain('--policy');
   expect(await policyCommand('history', { cwd }, 2)).toContain('is no database');

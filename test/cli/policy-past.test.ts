@@ -4,7 +4,7 @@ import { join } from 'node:path';
 import { expect, it, onTestFinished, type TestContext } from 'vitest';
 import { PostgresServer } from '../../bench/postgres-server.js';
 import { markLeaked, setAppEpoch } from '../../src/cli/policy/changes.js';
-import { editPolicies } from '../../src/cli/policy/edit.js';
+import { editPolicy } from '../../src/cli/policy/edit.js';
 import { pastOfApp, readPast, versionsBeforeRoot, versionsEverOf } from '../../src/cli/policy/past.js';
 import { policyCommand, version } from '../support/policy-database.js';
 import { requirePostgres } from '../support/postgres.js';
@@ -29,34 +29,34 @@ async function databaseWith(context: TestContext, first: object) {
   writeFileSync(join(cwd, 'first.json'), JSON.stringify(first));
   const policy = (words: string, expected = 0) => policyCommand(words, { cwd }, expected);
   await policy('import first.json');
-  return { cwd, policy, places: [server.url()] };
+  return { cwd, policy, place: server.url() };
 }
 
 it('finds the versions of all revisions, and knows when revisions are missing', async (context) => {
   // With these, the history fills more than one page.
   const osImages = Array.from({ length: 6000 }, (_, index) => index.toString(16).padStart(64, 'c'));
-  const { policy, places } = await databaseWith(context, { ...FIRST, osImages });
+  const { policy, place } = await databaseWith(context, { ...FIRST, osImages });
   const numbers = Array.from({ length: 12 }, (_, index) => index + 1);
   for (const number of numbers)
-    await editPolicies(places, (edited) => edited.set([...ENTRY, 'composeHashes'], [version(number)]));
-  await editPolicies(places, (edited) => edited.set(ENTRY, undefined));
-  const past = await readPast(places);
+    await editPolicy(place, (edited) => edited.set([...ENTRY, 'composeHashes'], [version(number)]));
+  await editPolicy(place, (edited) => edited.set(ENTRY, undefined));
+  const past = await readPast(place);
   expect(versionsBeforeRoot(past, 1).toSorted()).toEqual([...numbers.map(version), 'ab'.repeat(32)]);
   expect(past?.isWhole).toBe(true);
   await policy('renumber --after 20');
-  expect((await readPast(places))?.isWhole).toBe(false);
+  expect((await readPast(place))?.isWhole).toBe(false);
 }, 60_000);
 
 it('`leaked` blocks revoked versions, and passes over an app epoch that was taken back', async (context) => {
   const kms = { mrAggregated: [version(9)], allowAnyDevice: true };
-  const { cwd, policy, places } = await databaseWith(context, { ...FIRST, kms });
-  await editPolicies(places, (edited) => markLeaked(edited, APP, 1, [version(1)]));
-  await editPolicies(places, (edited) => {
+  const { cwd, policy, place } = await databaseWith(context, { ...FIRST, kms });
+  await editPolicy(place, (edited) => markLeaked(edited, APP, 1, [version(1)]));
+  await editPolicy(place, (edited) => {
     edited.set([...ENTRY, 'composeHashes'], [version(2)]);
     setAppEpoch(edited, APP, 2);
   });
-  await editPolicies(places, (edited) => edited.set(ENTRY, { allowAnyDevice: true }));
-  const past = await readPast(places);
+  await editPolicy(place, (edited) => edited.set(ENTRY, { allowAnyDevice: true }));
+  const past = await readPast(place);
   expect(past?.isWhole, 'a KMS has served the file before its import').toBe(false);
   expect(versionsEverOf(pastOfApp(past, APP))).toHaveLength(3);
 
@@ -68,15 +68,15 @@ it('`leaked` blocks revoked versions, and passes over an app epoch that was take
 }, 60_000);
 
 it('leaves it to the audit logs whether a version had leaked keys, if only a repair has marked them', async (context) => {
-  const { policy, places } = await databaseWith(context, FIRST);
+  const { policy, place } = await databaseWith(context, FIRST);
   const [old, fromOutage, missed] = ['ab'.repeat(32), version(1), version(2)];
   const setEntry = (allowed: string[], currentAppEpoch: number, blocked: string[]) => {
     const leak = currentAppEpoch === 0 ? undefined : { appEpoch: currentAppEpoch - 1, composeHashes: blocked };
     const entry = { composeHashes: allowed, allowAnyDevice: true, currentAppEpoch, leak };
-    return editPolicies(places, (edited) => edited.set(ENTRY, entry));
+    return editPolicy(place, (edited) => edited.set(ENTRY, entry));
   };
   const factsOf = async (hash: string) => {
-    const { lowestAppEpoch, repairedAt } = pastOfApp(await readPast(places), APP).versions.get(hash) ?? {};
+    const { lowestAppEpoch, repairedAt } = pastOfApp(await readPast(place), APP).versions.get(hash) ?? {};
     return { lowestAppEpoch, isRepaired: Number(repairedAt) > 0 };
   };
   await setEntry([old, fromOutage], 0, []);

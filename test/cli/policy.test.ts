@@ -127,14 +127,11 @@ it.each([
   expect(readFileSync(file.policy, 'utf8')).toBe(POLICY);
 });
 
-it('refuses two versions, a copy without its original, and a list that is none', async () => {
+it('refuses two versions and a list that is none', async () => {
   const file = await fileWith('{"osImages": "all"}');
   const osImage = [hash(1)];
   await expect(revoke('app-compose.json', { ...file, composeHash: hash(0) })).rejects.toEqual(
     refusedWith('USAGE', 'not both'),
-  );
-  await expect(allow(undefined, { json: true, copy: [file.policy], osImage })).rejects.toEqual(
-    refusedWith('USAGE', '--copy needs --policy'),
   );
   await expect(allow(undefined, { ...file, osImage })).rejects.toEqual(
     refusedWith('USAGE', 'must have a list at osImages'),

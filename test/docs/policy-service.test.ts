@@ -3,7 +3,7 @@ import { readFileSync } from 'node:fs';
 import { join } from 'node:path';
 import { Agent, request } from 'undici';
 import { expect, it, onTestFinished } from 'vitest';
-import { editPolicies } from '../../src/cli/policy/edit.js';
+import { editPolicy } from '../../src/cli/policy/edit.js';
 import { dstack } from '../support/bin/run-dstack.js';
 import { scratch } from '../support/native/addon.js';
 import { blocksOf, examplesOf, follow } from '../support/page.js';
@@ -18,7 +18,7 @@ it('the service allows and denies an application, limits tokens, and takes a ren
   onTestFinished(await follow(PAGE, { folder, own: { '8443': port } }));
 
   const { appId } = JSON.parse(readFileSync(at('system.json'), 'utf8')) as { appId: string };
-  await editPolicies([at('policy.json')], (policy) => policy.set(['apps', appId, 'tokenAudiences'], ['vault']));
+  await editPolicy(at('policy.json'), (policy) => policy.set(['apps', appId, 'tokenAudiences'], ['vault']));
   const token = (audience: string) => dstack(['token', '--audience', audience, '--endpoint', at('agent/dstack.sock')]);
   expect(await token('vault')).toMatchObject({ status: 0, stderr: '' });
   expect((await token('other')).stderr).toContain('tokenAudiences');

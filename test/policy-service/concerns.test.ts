@@ -7,7 +7,7 @@ import { Agent, request } from 'undici';
 import { expect, it, onTestFinished } from 'vitest';
 import { getKmsStatus } from '../../src/cli/kms/administer.js';
 import { tryPolicy } from '../../src/cli/kms/check/policy.js';
-import { editPolicies } from '../../src/cli/policy/edit.js';
+import { editPolicy } from '../../src/cli/policy/edit.js';
 import { completedConfig } from '../support/kms/completed-config.js';
 import { concernsIn } from '../../src/kms/policy/webhook/service-concerns.js';
 import { hex } from '../../src/lib/encoding/hex.js';
@@ -95,14 +95,14 @@ it.each([
     onTestFinished(() => setDefaultCACertificates(trusted));
     const [app, workspace, tls] = [testApp('concerned'), replicaWorkspace(), await filesWith(lasting)];
     const { policy, url, service } = await serving({}, { policy: workspace.policyFile, tls });
-    const set = (path: string[], value: unknown) => editPolicies([policy], (file) => file.set(path, value));
+    const set = (path: string[], value: unknown) => editPolicy(policy, (file) => file.set(path, value));
     const core = {
       insecure_skip_self_authorization: !isEnforced,
       auth_api: { type: 'webhook', webhook: { url, calls } },
     };
     const kms = await Replica.onboarding([app], { workspace, core });
     await set(['kms', 'allowAnyDevice'], true);
-    await editPolicies([policy], (file) => file.set([...file.apps(hex(app.appId)).flat(), 'allowAnyDevice'], true));
+    await editPolicy(policy, (file) => file.set([...file.apps(hex(app.appId)).flat(), 'allowAnyDevice'], true));
     await kms.makeKeys();
     const [key, sound] = [await kms.key(app), kms.policy];
     const check = async (): Promise<unknown> =>

@@ -10,7 +10,7 @@ import { probeWebhook } from '../../src/kms/policy/webhook/probe-webhook.js';
 import { hex } from '../../src/lib/encoding/hex.js';
 import { messageChain } from '../../src/lib/errors/base.js';
 import { certificatePem } from '../../src/lib/x509/pem.js';
-import { editPolicies } from '../../src/cli/policy/edit.js';
+import { editPolicy } from '../../src/cli/policy/edit.js';
 import { testApp } from '../support/development-kms.js';
 import { Replica, replicaWorkspace } from '../support/kms/replica.js';
 import { certificate, extension, type TestCertificate, testKey } from '../support/mini-ca.js';
@@ -56,7 +56,7 @@ it('a KMS releases nothing on the word of a public CA, and goes on under the spa
   let { service } = first;
   const core = coreWith({ url, ca: pem(OWN, SPARE) });
   const kms = await Replica.onboarding([app], { workspace, core });
-  await editPolicies([policy], (file) => {
+  await editPolicy(policy, (file) => {
     file.set(['kms', 'allowAnyDevice'], true);
     file.set([...file.apps(hex(app.appId)).flat(), 'allowAnyDevice'], true);
   });

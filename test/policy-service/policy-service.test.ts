@@ -2,7 +2,7 @@ import { readFileSync, writeFileSync } from 'node:fs';
 import { expect, it } from 'vitest';
 import { activateRoot, markLeaked, registerRoot, stayAll } from '../../src/cli/policy/changes.js';
 import type { PolicyDocument } from '../../src/cli/policy/document.js';
-import { editPolicies } from '../../src/cli/policy/edit.js';
+import { editPolicy } from '../../src/cli/policy/edit.js';
 import { NOBODY } from '../../src/kms/policy/webhook/webhook-generation.js';
 import { hex } from '../../src/lib/encoding/hex.js';
 import { testApp } from '../support/development-kms.js';
@@ -15,7 +15,7 @@ it.each(['auto', 'authorize'])(
     const [app, workspace] = [testApp('served'), replicaWorkspace()];
     const appId = hex(app.appId);
     const { policy, url } = await serving({}, { policy: workspace.policyFile });
-    const edit = (change: (document: PolicyDocument) => void) => editPolicies([policy], change);
+    const edit = (change: (document: PolicyDocument) => void) => editPolicy(policy, change);
     const set = (field: string, value: unknown) => edit((file) => file.set([...file.apps(appId).flat(), field], value));
     const core = { auth_api: { type: 'webhook', webhook: { url, calls } } };
     const kms = await Replica.onboarding([app], { workspace, core });

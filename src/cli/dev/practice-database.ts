@@ -3,7 +3,7 @@ import { existsSync } from 'node:fs';
 import { join, relative } from 'node:path';
 import { isDatabaseUrl } from '../../policy-service/database/database-url.js';
 import { readFleetFile } from '../shared/fleet-file/fleet-file.js';
-import { editFiles } from '../policy/edit.js';
+import { editPolicy } from '../policy/edit.js';
 import { readManifest } from '../shared/development/folder.js';
 import { isSame, mergeEdits, type Settings } from './merge-edits.js';
 import type { Workspace } from './workspace.js';
@@ -11,7 +11,8 @@ import type { Workspace } from './workspace.js';
 /** The URL of the database that the folder's fleet.toml names; null without one. */
 export function practiceDatabase({ directory }: Workspace): string | null {
   const file = join(directory, 'fleet.toml');
-  return existsSync(file) ? (readFleetFile(file).policyFiles.find(isDatabaseUrl) ?? null) : null;
+  const place = existsSync(file) ? readFleetFile(file).policy : null;
+  return place !== null && isDatabaseUrl(place) ? place : null;
 }
 
 /**
@@ -23,7 +24,7 @@ export async function updateDatabase(workspace: Workspace, generated: Settings):
   const url = practiceDatabase(workspace);
   const base = readManifest(directory).settings[relative(directory, paths.policy)];
   if (url === null || isSame(base, generated)) return;
-  await editFiles([url], (policy) => {
+  await editPolicy(url, (policy) => {
     const merged = mergeEdits(base, generated, policy.get([])) as Settings;
     for (const key of Object.keys(generated))
       if (!isSame(merged[key], policy.get([key]))) policy.set([key], merged[key]);

@@ -18,7 +18,7 @@ import { PracticeHost } from './practice-host.js';
 import { listens, opened } from './responses.js';
 import { typed } from './shell.js';
 import type { Workspace } from './workspace.js';
-import { editFiles, setRevision } from '../policy/edit.js';
+import { editPolicy, setRevision } from '../policy/edit.js';
 import { revisionSchema } from '../../kms/authorization/revision.js';
 import { z } from 'zod';
 import { type Machine, readMachines } from '../fleet/folder/machines.js';
@@ -107,10 +107,10 @@ export class PracticeFleet {
       .finally(() => client.close());
     const inForce = refusingService.safeParse(health).data?.policyRevision;
     if (inForce === undefined) return;
-    const [edit] = await editFiles([this.#workspace.paths.policy], (policy) => {
+    const edit = await editPolicy(this.#workspace.paths.policy, (policy) => {
       if (policy.number === inForce.number && !policy.follows(inForce)) setRevision(policy, inForce.number + 1);
     });
-    if (edit?.isChanged)
+    if (edit.isChanged)
       this.#say(
         `your edit of the policy is now revision ${edit.policy.number}. In production, run \`dstack policy renumber\` for that.`,
       );

@@ -27,7 +27,7 @@ import {
   allowedKmsMeasurements,
   changePolicy,
   demandReadablePart,
-  policiesOf,
+  policyOf,
   registrationStep,
 } from './policy/policy-steps.js';
 import { answersOnAdminPort, type Replica, serves } from './state/replicas.js';
@@ -132,14 +132,14 @@ async function hasSignsOfKms(fleet: FleetFile): Promise<boolean> {
     'general',
     'no root is made, since the policy has a mistake and so does not show whether a KMS exists. Correct the policy, and repeat this command:',
   );
-  if ((await policiesOf(fleet)).some(({ general }) => general?.rootEpochs.length !== 0)) return true;
+  if ((await policyOf(fleet))?.general?.rootEpochs.length) return true;
   const ownMeasurements = machines.flatMap(measurementsOf);
   return (await allowedKmsMeasurements(fleet)).some((listed) => !ownMeasurements.includes(listed));
 }
 
 /** The first machine would refuse to make a root then, so the operator is told before it is deployed. */
 async function demandNoApplication(fleet: FleetFile): Promise<void> {
-  if (readMachines(fleet).length === 0 && (await policiesOf(fleet)).some(({ apps }) => apps?.size))
+  if (readMachines(fleet).length === 0 && (await policyOf(fleet))?.apps?.size)
     throw refused(
       `no root is made, since the policy has an application, to which a second root would give other keys. ${ADOPT}.`,
       'If there never was a root, take the applications out of the policy, and allow them once this command has made one.',

@@ -21,7 +21,8 @@ import { returnedValues } from './machines/returned-values.js';
 import { rotateApp } from './rotation/rotate-app.js';
 import { rotateLeakedApp } from './leak/rotate-leaked-app.js';
 import { revokeAfterLeak, rotateAfterLeak } from './leak/rotate-leaked.js';
-import { rotateRoot } from './rotation/rotate-root.js';
+import { isOnChain } from './policy/policy-steps.js';
+import { refusalOfOtherPolicy, rotateRoot } from './rotation/rotate-root.js';
 import { refused, type Run, warn } from './run.js';
 import { migrateAppEpochs } from './state/app-epochs.js';
 import { status } from './status.js';
@@ -59,7 +60,11 @@ export function backupFleet(options: FleetOptions, say: Run['say']): Promise<Com
 }
 
 export async function rotateFleet(options: RotateOptions, say: Run['say']): Promise<CommandResult> {
-  return runLocked(options, say, chooseRotation(options));
+  const rotate = chooseRotation(options);
+  return runLocked(options, say, (run) => {
+    if (run.fleet.policy === null && !isOnChain(run.fleet)) throw refusalOfOtherPolicy(run.fleet);
+    return rotate(run);
+  });
 }
 
 /**

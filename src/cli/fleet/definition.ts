@@ -1,6 +1,7 @@
 // The options and help texts of `dstack fleet`. The code of a command is loaded only when that command runs.
 import { Command, Option } from 'commander';
 import { epochArgument, oneHexArgument, several } from '../option-values.js';
+import type { AskFleet } from '../policy/confirmation.js';
 import type { RotateOptions } from './commands.js';
 import type { RecoverOptions } from './backup/recover.js';
 
@@ -8,6 +9,9 @@ const EXIT_STATUS =
   'Exit status: 0 done, 1 a problem, 2 used wrongly, 3 no answer, 4 you must act and then repeat the command.';
 const EXIT_STATUS_OF_REPORT =
   'Exit status: 0 nothing is wrong or unchecked, 1 a problem, 2 used wrongly, 3 something could not be checked.';
+
+export const askFleet: AskFleet = async (file, place) =>
+  (await import('./policy/replicas-behind.js')).replicasBehind(file, place);
 
 export function fleetCommand(): Command {
   const rotate = subcommand('rotate', 'prepare and activate the next root, or give one application new keys')

@@ -51,7 +51,6 @@ export const CODES = {
   POLICY_SILENT: ['policy in force', 'start-policy'],
   POLICY_NOT_SHOWN: ['policy in force', 'without'],
 
-  POLICY_UNDELIVERED: ['policy', 'deliver-policy'],
   POLICIES_DIFFER: ['policy', 'inspect'],
   POLICY_WENT_BACK: ['policy', 'inspect'],
   POLICY_MISTAKE: ['policy', 'inspect'],

@@ -16,7 +16,7 @@ import { entryOf, refused } from './changes.js';
 import type { PolicyDocument } from './document.js';
 import { assertNoSharedEnclaveImage } from './enclave-images.js';
 import { type FileEdit, loadPolicy } from './edit.js';
-import { pathsOf, placesOf, type PolicyOptions, usage } from './options.js';
+import { announcedPlace, placeOf, type PolicyOptions, usage } from './options.js';
 import { overview } from './overview.js';
 import {
   addPlatforms,
@@ -35,7 +35,7 @@ import { recordsOf } from '../shared/fleet-folder/records.js';
 export async function allow(file: string | undefined, options: PolicyOptions): Promise<CommandResult> {
   const { osImage: images = [], device: devices = [] } = options;
   const hash = versionOf(file, options);
-  // A set, since copies of the policy say the same, and the edit of a database may be repeated.
+  // A set, since the edit of a database may be repeated.
   const notices = new Set<string>();
   const notes: string[] = [];
   const note = (line: string): void => void notes.push(`Note: ${line}.`);
@@ -145,7 +145,8 @@ export function firstSafeEpochOf(options: PolicyOptions): number {
 /** The folders that may be that of this policy's fleet. */
 function foldersOf(options: PolicyOptions): string[] {
   const practice = options.policy === undefined ? shellSystem()?.directory : undefined;
-  return ['.', ...placesOf(options).flatMap((place) => (isDatabaseUrl(place) ? (practice ?? []) : dirname(place)))];
+  const place = placeOf(options);
+  return ['.', isDatabaseUrl(place) ? (practice ?? '.') : dirname(place)];
 }
 
 /** The oldest root in use, which the usual address of the KMS shows. */
@@ -190,7 +191,7 @@ function revokePlatforms(appId: string, options: PolicyOptions): Promise<Command
 }
 
 export async function listPolicy(options: PolicyOptions, isTerminal = false): Promise<CommandResult> {
-  const [path = ''] = pathsOf(options);
+  const path = announcedPlace(options);
   const policy = await loadPolicy(path);
   const { parts, problems, lines } = policy.review();
   const apps = Object.fromEntries([...(parts.apps ?? [])].filter(([, entry]) => typeof entry !== 'string'));
@@ -202,7 +203,6 @@ export async function listPolicy(options: PolicyOptions, isTerminal = false): Pr
   );
 }
 
-/** `send-policy` refuses a master with a new warning. So no content comes into force that its lineage does not name. */
 const editedByHand = (number: number): string =>
   `Warning: revision ${number} was edited by hand. Run \`dstack policy renumber\` on this file before you put it in force.`;
 

@@ -5,6 +5,7 @@ import { readEnum } from '../../lib/encoding/enum.js';
 import type { CommandResult } from '../command-result.js';
 import { epochArgument, hexArguments, once, oneHexArgument, optionValue, several } from '../option-values.js';
 import { addRootEvidenceOptions } from '../online-options.js';
+import type { AskFleet } from './confirmation.js';
 import type { HistoryOptions } from './history.js';
 import type { ExportOptions, ImportOptions } from './transfer.js';
 import type { PolicyOptions } from './options.js';
@@ -18,7 +19,7 @@ type Given<Needed> = Omit<Needed, 'policy'> & { policy?: string; json: boolean }
 
 const DEFAULT_FILE = '(default: that of `dstack dev` in $DSTACK_DEV_DIR, or else that of ./fleet.toml)';
 const EXIT_STATUS =
-  'Exit status: 0 done, 1 refused, nothing to revoke or the file has mistakes, 2 unreadable or used wrongly,\n3 the database does not answer.';
+  'Exit status: 0 done, 1 refused, nothing to revoke or the file has mistakes, 2 unreadable or used wrongly,\n3 the database does not answer, 4 a revocation is saved, but not known to be in force in the fleet.';
 
 const platformArgument = optionValue((text) => readEnum(text, PLATFORMS));
 const projectArgument = optionValue(readGcpProject);
@@ -35,8 +36,14 @@ function projectOption(): Option {
   );
 }
 
-export function policyCommand(): Command {
-  const allow = versionCommand('allow', 'give keys to a version of an application, or allow an OS image')
+/** @param askFleet null in a program without the fleet commands */
+export function policyCommand(askFleet: AskFleet | null): Command {
+  const confirmed = confirming(askFleet);
+  const allow = versionCommand(
+    'allow',
+    'give keys to a version of an application, or allow an OS image',
+    async (options, file) => (await commands()).allow(file, options),
+  )
     .option('--app-id <hex>', 'the application (default: that in expect.json beside the file)', oneHexArgument(20))
     .option(
       '--os-image <hash>',
@@ -47,7 +54,11 @@ export function policyCommand(): Command {
     .option('--device <id>', 'confine the application to listed devices; may be repeated', hexArguments(32), [])
     .addOption(platformOption('add to the only platforms of the application'))
     .addOption(projectOption());
-  const revoke = versionCommand('revoke', 'refuse a version, an application or an OS image from its next start')
+  const revoke = versionCommand(
+    'revoke',
+    'refuse a version, an application or an OS image from its next start',
+    confirmed(async (options, file) => (await commands()).revoke(file, options)),
+  )
     .option('--app-id <hex>', 'only in this application; without a version, all of its versions', oneHexArgument(20))
     .option('--os-image <hash>', 'an OS image, wherever it is listed; may be repeated', hexArguments(32), [])
     .addOption(platformOption('with --app-id, refuse only this platform'))
@@ -59,20 +70,32 @@ export function policyCommand(): Command {
     .addHelpText('after', `\n${EXIT_STATUS}`)
     .action((options: PolicyOptions) =>
       run(options.json, async () =>
-        (await import('./command.js')).listPolicy((await defaults()).withFleetPolicy(options), process.stdout.isTTY),
+        (await commands()).listPolicy((await defaults()).withFleetPolicy(options), process.stdout.isTTY),
       ),
     );
   const policy = new Command('policy').description('the policy of a KMS, in a file or in PostgreSQL');
-  const edits = [allow, revoke, ...epochCommands(), ...kmsCommands(), renumberCommand()];
+  const edits = [allow, revoke, ...epochCommands(confirmed), ...kmsCommands(confirmed), renumberCommand()];
   for (const command of [...edits, list, ...databaseCommands(), serveCommand()]) policy.addCommand(command);
   return policy;
 }
 
 const defaults = () => import('./options.js');
+const commands = () => import('./command.js');
 const epochs = () => import('./epochs.js');
 const kms = () => import('./kms-and-roots.js');
 
-function epochCommands(): Command[] {
+type Act = (options: Options, file?: string) => Promise<CommandResult>;
+type Confirmed = (act: Act) => Act;
+
+/** Makes a command that takes something away wait until the replicas follow it. */
+function confirming(askFleet: AskFleet | null): Confirmed {
+  return (act) => async (options, file) => {
+    const saved = await act(options, file);
+    return (await import('./confirmation.js')).confirmInForce(saved, options, askFleet);
+  };
+}
+
+function epochCommands(confirmed: Confirmed): Command[] {
   const appId = ['--app-id <hex>', 'the application', oneHexArgument(20)] as const;
   return [
     editCommand('stay', 'keep applications on their root when the next one is activated', async (options) =>
@@ -94,7 +117,7 @@ function epochCommands(): Command[] {
     editCommand(
       'leaked',
       'give an application new keys, and refuse all its versions so far for good',
-      async (options) => (await epochs()).leaked(options),
+      confirmed(async (options) => (await epochs()).leaked(options)),
     )
       .requiredOption(...appId)
       .option(
@@ -105,7 +128,7 @@ function epochCommands(): Command[] {
   ];
 }
 
-function kmsCommands(): Command[] {
+function kmsCommands(confirmed: Confirmed): Command[] {
   const hashes = hexArguments(32);
   const rootEpoch = ['--root-epoch <number>', 'the number of the root; the first is 0', epochArgument] as const;
   return [
@@ -116,8 +139,10 @@ function kmsCommands(): Command[] {
       .option('--os-image <hash>', 'its OS image, which applications may then use too; may be repeated', hashes)
       .addOption(platformOption('add to the only platforms of all KMSs'))
       .addOption(projectOption()),
-    editCommand('revoke-kms', 'refuse a machine as a KMS', async (options) =>
-      (await kms()).revokeKms(options),
+    editCommand(
+      'revoke-kms',
+      'refuse a machine as a KMS',
+      confirmed(async (options) => (await kms()).revokeKms(options)),
     ).requiredOption('--measurement <hex>', 'its mr_aggregated; may be repeated', hashes),
     addRootEvidenceOptions(
       editCommand(
@@ -138,8 +163,10 @@ function kmsCommands(): Command[] {
       'make a registered root the current one, once every replica holds it',
       async (options) => (await kms()).activateRoot(options),
     ).requiredOption(...rootEpoch),
-    editCommand('withdraw-root', 'remove a root that was never activated', async (options) =>
-      (await kms()).withdrawRoot(options),
+    editCommand(
+      'withdraw-root',
+      'remove a root that was never activated',
+      confirmed(async (options) => (await kms()).withdrawRoot(options)),
     ).requiredOption(...rootEpoch),
   ];
 }
@@ -198,11 +225,7 @@ function databaseCommands(): Command[] {
 function serveCommand(): Command {
   return new Command('serve')
     .description('run a policy service that answers every KMS from one policy')
-    .requiredOption(
-      '-p, --policy <file>',
-      "the master copy, another copy, or the database's URL; an edit applies at once",
-      once,
-    )
+    .requiredOption('-p, --policy <file>', "the policy file, or its database's URL; an edit applies at once", once)
     .requiredOption('--listen <address>', 'such as 0.0.0.0:8443 or [::]:8443', listenArgument)
     .option('--cert <file>', 'its TLS certificate and chain, PEM; needed except on loopback')
     .option('--key <file>', 'the private key of that certificate, PEM')
@@ -217,22 +240,17 @@ function listenArgument(text: string): ServeOptions['listen'] {
   return { host, port: Number(port) };
 }
 
-function versionCommand(name: 'allow' | 'revoke', description: string): Command {
-  return editCommand(name, description, async (options, file) => (await import('./command.js'))[name](file, options))
+function versionCommand(name: string, description: string, act: Act): Command {
+  return editCommand(name, description, act)
     .argument('[file]', 'app-compose.json of the version')
     .option('--compose-hash <hash>', 'the version, in place of its file', oneHexArgument(32));
 }
 
-function editCommand(
-  name: string,
-  description: string,
-  act: (options: Options, file?: string) => Promise<CommandResult>,
-): Command {
+function editCommand(name: string, description: string, act: Act): Command {
   const command = new Command(name);
   return command
     .description(description)
-    .option('-p, --policy <file>', `the master copy or the database's URL ${DEFAULT_FILE}`, once)
-    .option('--copy <file>', 'a copy that gets the same edit; may be repeated', several)
+    .option('-p, --policy <file>', `the policy file, or its database's URL ${DEFAULT_FILE}`, once)
     .option('--json', 'print the result as JSON', false)
     .option('--dry-run', 'show the change, and write nothing', false)
     .addHelpText('after', `\n${EXIT_STATUS}`)

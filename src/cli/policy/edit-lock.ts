@@ -11,8 +11,7 @@ const PID_NAMESPACE = '/proc/self/ns/pid';
 /**
  * Holds `<path>.lock` during `edit`, so that a concurrent edit cannot undo a revocation. Each command first writes a
  * claim with its process id beside the lock, and goes on only if no other claim is alive. So one command at a time can
- * clear what a killed one left. deploy/policy/send-policy repeats
- * these steps in the shell.
+ * clear what a killed one left.
  */
 export async function withEditLock<T>(path: string, edit: () => Promise<T>): Promise<T> {
   const lock = `${realpathSync(path)}.lock`;

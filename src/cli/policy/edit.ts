@@ -1,11 +1,8 @@
-import { realpathSync } from 'node:fs';
 import { isDatabaseUrl } from '../../policy-service/database/database-url.js';
 import { extendedLineage } from '../../kms/policy/file/lineage.js';
 import { HIGHEST_GUIDE, MAX_REVISION } from '../../kms/authorization/revision.js';
 import { MAX_JSON_FILE_BYTES } from '../../lib/config/json-file.js';
 import { decodeText } from '../../lib/encoding/text.js';
-import { messageChain } from '../../lib/errors/base.js';
-import { CommandError } from '../../lib/errors/command-error.js';
 import { readWholeFileSync } from '../../lib/files/read-file.js';
 import { replacementCheck } from '../../lib/files/replaced-file.js';
 import { replaceUserFile } from '../replace-file.js';
@@ -33,8 +30,8 @@ type Change = (policy: PolicyDocument, path: string) => void;
 
 interface EditOptions {
   readonly dryRun?: boolean;
-  /** Sees all edits, and may refuse them by throwing. */
-  readonly beforeWrite?: (edits: readonly FileEdit[]) => void;
+  /** Sees the edit, and may refuse it by throwing. */
+  readonly beforeWrite?: (edit: FileEdit) => void;
   /** The policy gives up the lost revisions up to this number. */
   readonly givenUp?: number | undefined;
 }
@@ -51,55 +48,30 @@ export function loadPolicyFile(path: string): PolicyDocument {
   return readNamed(path, () => new PolicyDocument(decodeText(readWholeFileSync(path, MAX_JSON_FILE_BYTES))));
 }
 
-/**
- * Makes a change in all files, or in none if one refuses it. A kill can still come between two files.
- * @returns the changed settings, `+` or `-` first
- */
-export async function editPolicies(paths: readonly string[], change: Change): Promise<string[]> {
-  return [...new Set((await editFiles(paths, change)).flatMap(changedLines))];
-}
-
 export function changedLines({ added, removed }: Pick<FileEdit, 'added' | 'removed'>): string[] {
   return [...removed.map((line) => `- ${line}`), ...added.map((line) => `+ ${line}`)];
 }
 
-/** As `editPolicies`. */
-export async function editFiles(
-  paths: readonly string[],
-  change: Change,
-  options: EditOptions = {},
-): Promise<readonly FileEdit[]> {
+/** @param place the path of a file, or the URL of a database */
+export async function editPolicy(place: string, change: Change, options: EditOptions = {}): Promise<FileEdit> {
+  if (isDatabaseUrl(place)) return editStored(place, change, options);
   const { dryRun = false, beforeWrite, givenUp } = options;
-  const url = paths.find(isDatabaseUrl);
-  if (url !== undefined && paths.length > 1) throw new CommandError('USAGE', 'a policy in a database has no copies');
-  if (url !== undefined) return editStored(url, change, options);
-  const files = new Map(paths.map((path) => [dryRun ? path : realpathSync(path), path]));
-  const apply = async (): Promise<readonly FileEdit[]> => {
-    const edits = [...files.values()].map((path) => {
-      const policy = loadPolicyFile(path);
-      try {
-        return prepare(path, policy, change, givenUp);
-      } catch (error) {
-        const needsName = files.size > 1 && error instanceof CommandError && !error.message.startsWith(path);
-        throw needsName ? new CommandError(error.code, `${path}: ${error.message}`) : error;
-      }
-    });
-    beforeWrite?.(edits);
-    if (!dryRun) await write(edits.filter(({ isChanged }) => isChanged));
-    return edits;
+  const apply = async (): Promise<FileEdit> => {
+    const edit = prepare(place, loadPolicyFile(place), change, givenUp);
+    beforeWrite?.(edit);
+    if (edit.isChanged && !dryRun) await replaceUserFile(place, edit.policy.text);
+    return edit;
   };
-  // All commands take the locks in one order, so that two never wait for each other.
-  const locked = [...files.keys()].toSorted().reduce((inner, path) => () => withEditLock(path, inner), apply);
-  return dryRun ? apply() : locked();
+  return dryRun ? apply() : withEditLock(place, apply);
 }
 
-async function editStored(url: string, change: Change, options: EditOptions): Promise<readonly FileEdit[]> {
+async function editStored(url: string, change: Change, options: EditOptions): Promise<FileEdit> {
   const { dryRun = false, beforeWrite, givenUp = 0 } = options;
   const { compareAndSwap, documentOf, rowOf } = await stored();
   return compareAndSwap(url, (newest) => {
     const edit = prepare(url, documentOf(newest), change, givenUp);
-    beforeWrite?.([edit]);
-    return { next: edit.isChanged && !dryRun ? rowOf(edit.policy, givenUp) : null, result: [edit] };
+    beforeWrite?.(edit);
+    return { next: edit.isChanged && !dryRun ? rowOf(edit.policy, givenUp) : null, result: edit };
   });
 }
 
@@ -143,20 +115,6 @@ export function assertFits({ text }: PolicyDocument): void {
 export function sizeWarnings({ text }: PolicyDocument): string[] {
   const part = Buffer.byteLength(text) / MAX_JSON_FILE_BYTES;
   return part < NEARLY_FULL ? [] : [`the policy has ${Math.floor(100 * part)} % of its greatest size, 16 MiB`];
-}
-
-/** A written file is never put back, since a KMS may have served its epochs. So the later ones are tried first. */
-async function write(edits: readonly FileEdit[]): Promise<void> {
-  for (const { path, oldText } of edits.slice(1)) await replaceUserFile(path, oldText);
-  const written: string[] = [];
-  for (const { path, policy } of edits) {
-    await replaceUserFile(path, policy.text).catch((error: unknown) => {
-      if (written.length === 0) throw error;
-      const state = `only ${written.join(', ')} got the change, so repeat this command`;
-      throw new CommandError('REFUSED', `${messageChain(error)}; ${state}`);
-    });
-    written.push(path);
-  }
 }
 
 export function without(lines: readonly string[], others: readonly string[]): string[] {

@@ -1,9 +1,8 @@
-import { isDatabaseUrl } from '../../policy-service/database/database-url.js';
 import type { CommandResult } from '../command-result.js';
 import { LOSE_MUTUAL_TLS } from '../delayed-effects.js';
 import { endStays, entryOf, markLeaked, partOf, refused, setAppEpoch, stayFields } from './changes.js';
 import { firstSafeEpochOf, shownRoot } from './command.js';
-import { pathsOf, type PolicyOptions, usage } from './options.js';
+import { announcedPlace, type PolicyOptions, usage } from './options.js';
 import { edit } from './run-edit.js';
 import type { PolicyDocument } from './document.js';
 import { loadPolicy } from './edit.js';
@@ -96,12 +95,10 @@ export function appEpoch(options: AppOptions & { readonly to: number }): Promise
 }
 
 export async function leaked(options: AppOptions & { readonly to?: number }): Promise<CommandResult> {
-  const paths = pathsOf(options);
-  // Copies that differ all get an epoch that none of them has served.
-  const policies = await Promise.all(paths.map(loadPolicy));
-  const entries = policies.map((policy) => policy.review().parts.apps?.get(options.appId));
-  const current = Math.max(...entries.map((app) => (typeof app === 'object' ? app.currentAppEpoch : 0)));
-  const past = pastOfApp(await readPast(paths), options.appId);
+  const place = announcedPlace(options);
+  const app = (await loadPolicy(place)).review().parts.apps?.get(options.appId);
+  const current = typeof app === 'object' ? app.currentAppEpoch : 0;
+  const past = pastOfApp(await readPast(place), options.appId);
   const next = 1 + Math.max(current, past.highestAppEpoch);
   const to = options.to ?? next;
   if (hasAllowedUnder(past, to))
@@ -109,7 +106,7 @@ export async function leaked(options: AppOptions & { readonly to?: number }): Pr
       `the history has a version that could get the keys of app epoch ${to}, so the new one must be later: for a new leak, give --to ${next}`,
     );
   let wasMarked = false;
-  const result = await edit({ ...options, policy: String(paths[0]) }, (policy, path) => {
+  const result = await edit({ ...options, policy: place }, (policy) => {
     if (gatewayOf(policy) === options.appId)
       throw refused(
         'this is the gateway, whose old certificate guests would still accept: replace the root, as docs/guides/after-a-leak.md says',
@@ -118,13 +115,13 @@ export async function leaked(options: AppOptions & { readonly to?: number }): Pr
     markLeaked(policy, options.appId, to, versionsEverOf(past));
     wasMarked ||= policy.text === before;
     return [
-      `${isDatabaseUrl(path) ? '' : `Send this file to every other copy of the policy, so that all have the leak record and app epoch ${to}. `}Running instances keep the leaked keys, and none boots again: copy their data out first. ${LOSE_MUTUAL_TLS}`,
+      `Running instances keep the leaked keys, and none boots again: copy their data out first. ${LOSE_MUTUAL_TLS}`,
       'Warning: a guest image before upstream dstack 0.6.4 cannot open sealed secrets after app epoch 0, so upgrade such an image.',
       `Before you seal, run \`dstack kms epochs --app-id ${options.appId}\` on every replica. It looks for such an image, and for app epochs that this leak record misses.`,
       'Then allow a version that was never allowed before, replace and seal its secrets, and deploy it on a fresh disk.',
     ];
   });
-  const caveat = `Warning: a file had this leak record already, so its keys stay as they were. It does not show a version that was allowed and revoked since. If such a version has leaked the keys of app epoch ${to}, give --to ${to + 1}.`;
+  const caveat = `Warning: the policy had this leak record already, so its keys stay as they were. It does not show a version that was allowed and revoked since. If such a version has leaked the keys of app epoch ${to}, give --to ${to + 1}.`;
   return wasMarked ? { ...result, text: [...result.text, caveat] } : result;
 }
 

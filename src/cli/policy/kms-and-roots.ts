@@ -8,7 +8,7 @@ import { attestationIn, demandListedMaker } from '../shared/evidence/listed-make
 import type { RootEvidenceOptions } from '../shared/evidence/root-options.js';
 import * as changes from './changes.js';
 import { editRevoking } from './revocation.js';
-import { kmsSettingsOf, pathsOf, type PolicyOptions, usage } from './options.js';
+import { announcedPlace, kmsSettingsOf, type PolicyOptions, usage } from './options.js';
 import { edit } from './run-edit.js';
 import type { PolicyDocument } from './document.js';
 import { type FileEdit, loadPolicy } from './edit.js';
@@ -87,20 +87,18 @@ export async function registerRoot(
     return [];
   };
   // A policy that has this root already needs no evidence, so that the command can be repeated once its maker is retired.
-  const [place = '', ...copy] = pathsOf(options);
-  const lacking = (await Promise.all([place, ...copy].map(loadPolicy))).filter((policy) => {
-    const before = policy.text;
-    register(policy);
-    return policy.text !== before;
-  });
-  if (lacking.length > 0)
+  const place = announcedPlace(options);
+  const present = await loadPolicy(place);
+  const before = present.text;
+  register(present);
+  if (present.text !== before)
     await demandListedMaker(
       { ...root, attestation: attestationIn(json) },
       options.config ?? kmsSettingsOf(place),
       options,
-      (maker) => lacking.every((policy) => policy.lists(['kms', 'mrAggregated'], maker)),
+      (maker) => present.lists(['kms', 'mrAggregated'], maker),
     );
-  return edit({ ...options, policy: place, copy }, register);
+  return edit({ ...options, policy: place }, register);
 }
 
 export function withdrawRoot(options: RootOptions): Promise<CommandResult> {
@@ -124,12 +122,5 @@ export function activateRoot(options: RootOptions): Promise<CommandResult> {
     const ids = moved.map(([, id]) => id).join(', ');
     return moved.length === 0 ? [] : [`These applications do not stay, and follow the new root: ${ids}.`];
   };
-  const check = (edits: readonly FileEdit[]): void => {
-    const roots = edits.map(({ policy }) =>
-      changes.partOf(policy, 'general').rootEpochs.slice(0, options.rootEpoch + 1),
-    );
-    if (new Set(roots.map((list) => JSON.stringify(list))).size > 1)
-      throw changes.refused('the files register different roots');
-  };
-  return edit(options, change, { check });
+  return edit(options, change);
 }

@@ -1,4 +1,4 @@
-// The options that the policy commands share, and the policies that they name.
+// The options that the policy commands share, and the policy that they name.
 import { existsSync, realpathSync } from 'node:fs';
 import { dirname, join } from 'node:path';
 import { isDatabaseUrl, readDatabaseUrl } from '../../policy-service/database/database-url.js';
@@ -12,14 +12,13 @@ import {
   selectedSystem,
   shellSystem,
 } from '../shared/development/system-file.js';
-import { readPolicyPlaces } from '../shared/fleet-file/policy-places.js';
+import { readPolicyPlace } from '../shared/fleet-file/policy-places.js';
 import { readNamed } from '../run-command.js';
 import type { PlatformOptions } from './platforms.js';
 
 /** Hex is in lower case, without 0x. */
 export interface PolicyOptions extends PlatformOptions {
   readonly policy?: string;
-  readonly copy?: readonly string[];
   readonly appId?: string;
   readonly composeHash?: string;
   readonly osImage?: readonly string[];
@@ -29,21 +28,19 @@ export interface PolicyOptions extends PlatformOptions {
   readonly json: boolean;
 }
 
-const FLEET_FILE = 'fleet.toml';
+export const FLEET_FILE = 'fleet.toml';
 
 /**
- * Beside fleet.toml, fills in a missing --policy with the policy that the file names, and its further files as copies.
+ * Beside fleet.toml, fills in a missing --policy with the policy that the file names.
  * A shell of `dstack dev` keeps its own policy, but only where fleet.toml names no other.
  */
 export function withFleetPolicy<Options extends PolicyOptions>(options: Options): Options {
-  const isNamed = options.policy !== undefined || (options.copy ?? []).length > 0;
-  if (isNamed) return options;
+  if (options.policy !== undefined) return options;
   assertOnePolicy();
   if (inDevelopmentShell() || !existsSync(FLEET_FILE)) return options;
-  const places = policiesOfFleet();
-  announce(places);
-  const [policy, ...copy] = places;
-  return { ...options, policy, copy };
+  const policy = policyOfFleet();
+  announce(policy);
+  return { ...options, policy };
 }
 
 /** The same for a command that needs a database. Of the development systems, only a practice fleet can have one. */
@@ -57,10 +54,10 @@ export function withFleetDatabase<Options extends { readonly policy?: string }>(
   if (practice) return { ...options, policy: announcedForDevelopment(practice) };
   if (!existsSync(FLEET_FILE))
     throw usage(`--policy is missing. Give the URL of the database, or run this command beside ${FLEET_FILE}`);
-  const [policy, ...others] = policiesOfFleet();
-  if (!isDatabaseUrl(policy) || others.length > 0)
+  const policy = policyOfFleet();
+  if (!isDatabaseUrl(policy))
     throw usage(`--policy is missing, and the policy in ${FLEET_FILE} is no database. Give the URL of the database`);
-  announce([policy]);
+  announce(policy);
   return { ...options, policy };
 }
 
@@ -70,16 +67,20 @@ function assertOnePolicy(): void {
   if (fleetFile === null) return;
   const system = shellSystem();
   const practice = system && (databaseOf(system) ?? system.policyFile);
-  const places = policiesIn(fleetFile);
-  if (practice !== null && places.length > 0 && places.every((place) => isSamePlace(place, practice))) return;
+  if (practice !== null && namesPolicy(fleetFile, practice)) return;
   throw usage(
     `--policy is missing, and this shell of \`dstack dev\` has another policy than ${printable(fleetFile)}, so neither was read or changed. Give --policy. For the policy that ${FLEET_FILE} names, you can also unset DSTACK_DEV_DIR, and run the command in that file's folder`,
   );
 }
 
-/** The result is empty for a missing or damaged fleet.toml, which must not hold up a revocation in a named policy. */
-export const policiesIn = (fleetFile: string): string[] =>
-  existsSync(fleetFile) ? (orNull(CommandError, () => readPolicyPlaces(fleetFile)) ?? []) : [];
+/** The result is null for a missing or damaged fleet.toml too, which must not hold up a revocation in a named policy. */
+export const policyIn = (fleetFile: string): string | null =>
+  existsSync(fleetFile) ? orNull(CommandError, () => readPolicyPlace(fleetFile)) : null;
+
+function namesPolicy(fleetFile: string, place: string): boolean {
+  const named = policyIn(fleetFile);
+  return named !== null && isSamePlace(named, place);
+}
 
 function isSamePlace(one: string, other: string): boolean {
   return one === other || (existsSync(one) && existsSync(other) && realpathSync(one) === realpathSync(other));
@@ -90,46 +91,49 @@ function isSamePlace(one: string, other: string): boolean {
  * folder of `dstack dev`. No other file counts, since simulated trust anchors would let anybody make evidence.
  */
 export function kmsSettingsOf(place: string): string | null {
-  const folder = isDatabaseUrl(place) ? (shellSystem()?.directory ?? '.') : dirname(place);
-  const fleetFiles = [FLEET_FILE, join(folder, FLEET_FILE)];
-  const ofFleet = fleetFiles.find((file) => policiesIn(file).some((named) => isSamePlace(named, place)));
-  const isOfDevelopment = !isDatabaseUrl(place) && existsSync(join(folder, 'dstack-dev.json'));
-  return ofFleet ?? (isOfDevelopment ? join(folder, 'kms.toml') : null);
+  const isOfDevelopment = !isDatabaseUrl(place) && existsSync(join(dirname(place), 'dstack-dev.json'));
+  return fleetFileOf(place) ?? (isOfDevelopment ? join(dirname(place), 'kms.toml') : null);
 }
 
-function policiesOfFleet(): [string, ...string[]] {
-  const [first, ...others] = readPolicyPlaces(FLEET_FILE);
-  if (first !== undefined) return [first, ...others];
+/** The fleet.toml that names this policy, in the current folder or in that of the policy. */
+export function fleetFileOf(place: string): string | null {
+  const folder = isDatabaseUrl(place) ? (shellSystem()?.directory ?? '.') : dirname(place);
+  return [FLEET_FILE, join(folder, FLEET_FILE)].find((file) => namesPolicy(file, place)) ?? null;
+}
+
+function policyOfFleet(): string {
+  const place = readPolicyPlace(FLEET_FILE);
+  if (place !== null) return place;
   throw usage(`--policy is missing, and ${FLEET_FILE} names no policy. For a policy on a chain, use \`dstack chain\``);
 }
 
-function announce(places: readonly string[]): void {
-  process.stderr.write(`Using the policy of ${FLEET_FILE}: ${printable(places.join(' and '))}\n`);
+function announce(place: string): void {
+  process.stderr.write(`Using the policy of ${FLEET_FILE}: ${printable(place)}\n`);
 }
 
 /** Says when it takes the development policy, lest somebody believe that a revocation has reached production. */
-export function pathsOf(options: PolicyOptions): readonly string[] {
-  const places = placesOf(options);
-  return options.policy === undefined ? places.map(announcedForDevelopment) : places;
+export function announcedPlace(options: PolicyOptions): string {
+  const place = placeOf(options);
+  return options.policy === undefined ? announcedForDevelopment(place) : place;
 }
 
-/** The same without a word, for a command that has other uses of the places than to read or edit them. */
-export function placesOf({ policy, copy = [] }: PolicyOptions): readonly string[] {
-  for (const url of [policy ?? '', ...copy].filter(isDatabaseUrl)) readNamed('--policy', () => readDatabaseUrl(url));
-  if (policy !== undefined) return [policy, ...copy];
-  if (copy.length > 0) throw usage('--copy needs --policy');
+/** The same without a word, for a command that has other uses of the place than to read or edit it. */
+export function placeOf({ policy }: PolicyOptions): string {
+  if (policy !== undefined && isDatabaseUrl(policy)) readNamed('--policy', () => readDatabaseUrl(policy));
+  if (policy !== undefined) return policy;
   const system = selectedSystem('--policy');
   if (system.chainUrl !== undefined)
     throw usage(
       'this development system has its policy on a chain, not in a file. For production, give --policy <file>',
     );
-  return [databaseOf(system) ?? system.policyFile];
+  return databaseOf(system) ?? system.policyFile;
 }
 
 /** A practice fleet leaves its policy file unused once its fleet.toml names a database. */
 function databaseOf({ directory }: DevelopmentSystem): string | undefined {
   const file = join(directory, FLEET_FILE);
-  return existsSync(file) ? readPolicyPlaces(file).find(isDatabaseUrl) : undefined;
+  const place = existsSync(file) ? readPolicyPlace(file) : null;
+  return place !== null && isDatabaseUrl(place) ? place : undefined;
 }
 
 function announcedForDevelopment(place: string): string {

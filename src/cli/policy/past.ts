@@ -57,14 +57,13 @@ const hashesIn = (json: unknown): string[] =>
 
 /**
  * Reads every revision, and keeps only the facts in memory. Returns null unless the policy is in a database.
- * @param places the policy's files, or the URL of its database
+ * @param place the policy's file, or the URL of its database
  * @throws CommandError
  */
-export async function readPast(places: readonly string[]): Promise<PolicyPast | null> {
-  const url = places.find(isDatabaseUrl);
-  if (url === undefined) return null;
+export async function readPast(place: string | null): Promise<PolicyPast | null> {
+  if (place === null || !isDatabaseUrl(place)) return null;
   const { withTable } = await import('./stored.js');
-  return withTable(url, async (table) => {
+  return withTable(place, async (table) => {
     const past: PolicyPast = { apps: new Map(), leakedVersions: new Set(), isWhole: true };
     let oldest: StoredRevision | null = null;
     for await (const row of table.history()) {

@@ -1,20 +1,20 @@
 import { isDatabaseUrl } from '../../policy-service/database/database-url.js';
 import { RECOVERY_GUIDE } from '../../kms/authorization/revision.js';
 import type { CommandResult } from '../command-result.js';
-import { pathsOf, type PolicyOptions, usage } from './options.js';
+import { announcedPlace, type PolicyOptions, usage } from './options.js';
 import { edit } from './run-edit.js';
 import { setRevision } from './edit.js';
 
 /** `dstack policy renumber`. */
 export async function renumber(options: PolicyOptions & { readonly after?: number }): Promise<CommandResult> {
   const { after } = options;
-  const [place = '', ...copy] = pathsOf(options);
+  const place = announcedPlace(options);
   if (after === undefined && isDatabaseUrl(place))
     throw usage(
       `a database numbers every edit by itself. After a restore, run \`dstack fleet status\`, which says whether to give --after. Without a fleet, follow ${RECOVERY_GUIDE}`,
     );
   return edit(
-    { ...options, policy: place, copy },
+    { ...options, policy: place },
     (policy) => {
       setRevision(policy, Math.max(policy.number, after ?? 0) + 1);
       return [

@@ -1,6 +1,4 @@
 // Carries out an edit that takes something out of the policy. A mistyped value must not pass for a revocation.
-import { existsSync } from 'node:fs';
-import { dirname } from 'node:path';
 import { isDatabaseUrl } from '../../policy-service/database/database-url.js';
 import { DstackError, orNull } from '../../lib/errors/base.js';
 import { CommandError } from '../../lib/errors/command-error.js';
@@ -8,7 +6,7 @@ import type { CommandResult } from '../command-result.js';
 import { refused } from './changes.js';
 import { PolicyDocument } from './document.js';
 import type { FileEdit } from './edit.js';
-import { pathsOf, type PolicyOptions } from './options.js';
+import { announcedPlace, type PolicyOptions } from './options.js';
 import { edit } from './run-edit.js';
 
 interface Revocation {
@@ -25,22 +23,21 @@ interface Revocation {
 class NothingToRevoke extends CommandError {}
 
 /**
- * It is enough that one file has a value, so that the same command mends a copy that was missed. A database also shows
- * what it had before, so there a repeated revocation succeeds.
+ * A database also shows what it had before, so there a repeated revocation succeeds.
  * @throws CommandError REFUSED
  */
 export async function editRevoking(options: PolicyOptions, revocation: Revocation): Promise<CommandResult> {
   const { named, remove, note, warn } = revocation;
-  const [place = '', ...copy] = pathsOf(options);
+  const place = announcedPlace(options);
   const missing = new Set(named);
   const change = (policy: PolicyDocument): string[] => {
     for (const value of remove(policy)) missing.delete(value);
     return note === undefined ? [] : [note];
   };
   const attempt = (): Promise<CommandResult> =>
-    edit({ ...options, policy: place, copy }, change, {
+    edit({ ...options, policy: place }, change, {
       check: () => assertAllFound(revocation, missing, options),
-      warn: (edited) => [...(warn?.(edited) ?? []), ...unsentWarnings(edited, options)],
+      warn: (edited) => warn?.(edited) ?? [],
     });
   return attempt().catch(async (error: unknown) => {
     if (!(error instanceof NothingToRevoke) || !isDatabaseUrl(place)) throw error;
@@ -66,15 +63,12 @@ function assertAllFound(
   const isFile = policy !== undefined && !isDatabaseUrl(policy);
   const lines = [
     refused(lack([...missing].join(', '))).message,
-    ...(isFile ? ['If you have revoked that before, make sure that the file was sent.'] : []),
+    ...(isFile
+      ? [
+          'If you have revoked that before, make sure that this is the file that is served. In a fleet, `dstack fleet status` checks that.',
+        ]
+      : []),
     ...(rest === '' ? [] : [`The policy STILL ALLOWS ${rest}: repeat the command with only that.`]),
   ];
   throw new NothingToRevoke('REFUSED', lines.join('\n'));
-}
-
-/** The folder of `dstack dev` has the very file that its services read. */
-function unsentWarnings({ path, isChanged }: FileEdit, { policy, dryRun }: PolicyOptions): string[] {
-  if (!isChanged || dryRun || policy === undefined || isDatabaseUrl(path)) return [];
-  if (existsSync(`${dirname(path)}/dstack-dev.json`)) return [];
-  return ['a policy service or a KMS that has a copy of this file goes on allowing that until you send the file there'];
 }

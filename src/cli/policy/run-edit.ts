@@ -4,19 +4,19 @@ import { isDatabaseUrl } from '../../policy-service/database/database-url.js';
 import type { CommandResult } from '../command-result.js';
 import { refused } from './changes.js';
 import type { PolicyDocument } from './document.js';
-import { changedLines, editFiles, type FileEdit, sizeWarnings } from './edit.js';
-import { pathsOf, policiesIn, type PolicyOptions } from './options.js';
+import { changedLines, editPolicy, type FileEdit, sizeWarnings } from './edit.js';
+import { announcedPlace, policyIn, type PolicyOptions } from './options.js';
 
 export const numbered = ({ number }: PolicyDocument): object => (number === 0 ? {} : { revision: number });
 
 interface EditExtras {
   /** Describes a file that needs no change. */
   readonly verb?: string;
-  /** Runs before any file is written. */
-  readonly check?: (edits: readonly FileEdit[]) => void;
-  /** Asked about each file, also one that needs no change. */
+  /** Runs before the policy is written. */
+  readonly check?: () => void;
+  /** Also asked about a policy that needs no change. */
   readonly warn?: (edited: FileEdit) => Iterable<string>;
-  /** As for `editFiles`. */
+  /** As for `editPolicy`. */
   readonly givenUp?: number | undefined;
 }
 
@@ -27,36 +27,24 @@ export async function edit(
   { verb = 'says', check, warn, givenUp }: EditExtras = {},
 ): Promise<CommandResult> {
   const { dryRun = false } = options;
-  const notesOf = new Map<PolicyDocument, string[]>();
-  const beforeWrite = (edits: readonly FileEdit[]): void => {
-    edits.forEach(assertNoFormerMaster);
-    check?.(edits);
+  let notes: readonly string[] = [];
+  const beforeWrite = (prepared: FileEdit): void => {
+    assertNoLeftOverFile(prepared);
+    check?.();
   };
-  const edits = await editFiles(pathsOf(options), (policy, path) => notesOf.set(policy, change(policy, path)), {
+  const edited = await editPolicy(announcedPlace(options), (policy, path) => void (notes = change(policy, path)), {
     dryRun,
     beforeWrite,
     givenUp,
   });
-  const reports = edits.map((file) => {
-    const { path, policy, isChanged, added, removed } = file;
-    const { problems } = policy.review();
-    const named = (text: string): string => (edits.length === 1 ? text : `${path}: ${text}`);
-    const written = isDatabaseUrl(path) ? `stored revision ${policy.number} in ${path}` : `wrote ${path}`;
-    const outcome = dryRun ? `dry run: ${path} was not written` : written;
-    return {
-      text: isChanged ? [...changedLines(file), outcome] : [`${path} ${verb} this already`],
-      notes: isChanged ? (notesOf.get(policy) ?? []) : [],
-      json: { policy: path, added, removed, written: isChanged && !dryRun, ...numbered(policy) },
-      problems: problems.map(named),
-      warnings: [...(warn?.(file) ?? []), ...sizeWarnings(policy)].map((text) => `Warning: ${named(text)}.`),
-    };
-  });
-  const files = reports.map(({ json }) => json);
+  const { path, policy, isChanged, added, removed } = edited;
+  const written = isDatabaseUrl(path) ? `stored revision ${policy.number} in ${path}` : `wrote ${path}`;
+  const outcome = dryRun ? `dry run: ${path} was not written` : written;
   return withProblems(
-    [...reports.flatMap(({ text }) => text), ...new Set(reports.flatMap(({ notes }) => notes))],
-    { ...files.at(-1), ...(files.length > 1 && { files }) },
-    reports.flatMap(({ problems }) => problems),
-    reports.flatMap(({ warnings }) => warnings),
+    isChanged ? [...changedLines(edited), outcome, ...notes] : [`${path} ${verb} this already`],
+    { policy: path, added, removed, written: isChanged && !dryRun, ...numbered(policy) },
+    policy.review().problems,
+    [...(warn?.(edited) ?? []), ...sizeWarnings(policy)].map((text) => `Warning: ${text}.`),
   );
 }
 
@@ -76,9 +64,9 @@ export function withProblems(
 }
 
 /** After the move to a database, a habit or an old script edits the file that is left. An export is meant for an import. */
-function assertNoFormerMaster({ path, policy }: FileEdit): void {
+function assertNoLeftOverFile({ path, policy }: FileEdit): void {
   if (isDatabaseUrl(path) || policy.get(['basedOn']) !== undefined) return;
   const fleetFile = join(dirname(path), 'fleet.toml');
-  if (policiesIn(fleetFile).some(isDatabaseUrl))
+  if (isDatabaseUrl(policyIn(fleetFile) ?? ''))
     throw refused(`${fleetFile} names a database, so ${path} is not in force there. Give that URL to --policy`);
 }

@@ -24,21 +24,16 @@ const FOREIGN: Kind = { ...SERVED, policy: 'foreign' };
 const SINGLE: Kind = { ...SERVED, replicas: 1, hasTls: true };
 const ADOPTED: Kind = { origin: 'adopted', policy: 'served', replicas: 3 };
 
-const SENT: Kind = { ...SERVED, policy: 'sent' };
+const SHARED: Kind = { ...SERVED, policy: 'shared' };
 const DATABASE: Kind = { ...SERVED, policy: 'database' };
 
-const ROTATION: Step[] = [['prepareRoot', 'with stays'], ['activateRoot']];
+const ROTATION: Step[] = [['prepareRoot'], ['activateRoot']];
 const ROOT_LEAK: Step[] = [['leakRoot'], ['activateAfterLeak'], ['revokeAfterLeak']];
 
 const SCENARIOS: Readonly<Record<string, readonly [Kind, ...Step[]]>> = {
   'a second leak of an application': [SERVED, ['leakApp', 'next number'], ['leakApp', 'same number']],
   'a revocation at the service before a new replica': [COPY, ['revokeAtService'], ['addReplica']],
-  'a rotation without stays after an upgrade': [
-    FOREIGN,
-    ['upgrade'],
-    ['prepareRoot', 'without stays'],
-    ['activateRoot'],
-  ],
+  'an upgrade under a policy that fleet.toml does not name': [FOREIGN, ['upgrade']],
   'only the leaked root answers': [SINGLE, ...ROOT_LEAK, ['serveOldCopy', 'all', 'both']],
   'an admin address leads to another replica at the adoption': [
     ADOPTED,
@@ -79,7 +74,7 @@ const SCENARIOS: Readonly<Record<string, readonly [Kind, ...Step[]]>> = {
   ],
   'a backup under a fast clock': [SINGLE, ['shiftOwnClock', 3 * DAY], ['backup'], ['shiftOwnClock', 0], ...ROTATION],
   'a backup and a leak while the policy service is down': [
-    FOREIGN,
+    SERVED,
     ['editByHand'],
     ['stopPolicy'],
     ['backup'],
@@ -93,7 +88,7 @@ const SCENARIOS: Readonly<Record<string, readonly [Kind, ...Step[]]>> = {
     ['activateAfterLeak'],
     ['revokeAfterLeak'],
   ],
-  'a rotation of adopted replicas without a policy file': [{ ...FOREIGN, origin: 'adopted' }, ...ROTATION],
+  'a rotation of adopted replicas': [ADOPTED, ...ROTATION],
   'the address of the only replica with keys leads to one without': [
     SINGLE,
     ['lose', 0, 'disk'],
@@ -102,7 +97,7 @@ const SCENARIOS: Readonly<Record<string, readonly [Kind, ...Step[]]>> = {
     ['apply'],
   ],
   'a second leak whose app epoch is raised without a mark': [
-    FOREIGN,
+    SERVED,
     ['leakApp', 'next number'],
     ['raiseWithoutMark'],
     ['leakApp', 'next number'],
@@ -137,11 +132,11 @@ const SCENARIOS: Readonly<Record<string, readonly [Kind, ...Step[]]>> = {
 
 /** Each is played with both stores. */
 const OF_A_TEAM: Readonly<Record<string, readonly Step[]>> = {
-  'a restore that one replica has missed': [['restorePolicy', 'service', 'one misses']],
-  'a restore of everything, and a further edit': [['restorePolicy', 'everything', 'all see'], ['deploy'], ['apply']],
-  'edits raise a restored master above the lost revision': [
-    ['restorePolicy', 'everything', 'all see'],
-    ['editMaster', 3],
+  'a restore that one replica has missed': [['restorePolicy', 'one misses']],
+  'a restore, and a further edit': [['restorePolicy', 'all see'], ['deploy'], ['apply']],
+  'edits raise a restored policy above the lost revision': [
+    ['restorePolicy', 'all see'],
+    ['raiseRevision', 3],
   ],
   'a colleague rotates without the new replica': [['shareFolder'], ['addReplica'], ['actAsColleague', 'rotate']],
   'after a leak, a colleague has the old folder and a pipeline the old version': [
@@ -156,7 +151,7 @@ const OF_A_TEAM: Readonly<Record<string, readonly Step[]>> = {
 const SEQUENCES = [
   ...Object.entries(SCENARIOS).map(([title, [kind, ...steps]]) => [`scenario: ${title}`, { kind, steps }] as const),
   ...Object.entries(OF_A_TEAM).flatMap(([title, steps]) =>
-    [SENT, DATABASE].map((kind) => [`team, ${kind.policy}: ${title}`, { kind, steps }] as const),
+    [SHARED, DATABASE].map((kind) => [`team, ${kind.policy}: ${title}`, { kind, steps }] as const),
   ),
   ...SEEDS.map((seed) => [`seed ${seed}`, sequenceOf(seed)] as const),
 ];

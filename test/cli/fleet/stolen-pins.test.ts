@@ -8,7 +8,7 @@ import { attestedPair, machineOf } from '../../../src/cli/dev/clients.js';
 import { sparePort } from '../../../src/cli/dev/free-port.js';
 import { PracticeHost } from '../../../src/cli/dev/practice-host.js';
 import { type Machine, readMachines } from '../../../src/cli/fleet/folder/machines.js';
-import { editPolicies, setRevision } from '../../../src/cli/policy/edit.js';
+import { editPolicy, setRevision } from '../../../src/cli/policy/edit.js';
 import { APP, Operator } from '../../support/fleet/operator.js';
 import { type Practice, startPractice } from '../../support/fleet/practice.js';
 import { instanceOf, policyCommand, version } from '../../support/policy-database.js';
@@ -91,7 +91,7 @@ async function keyOf(name: string, composeHash: string): Promise<string> {
  * @returns what the thief gets from the retired machine, and from a present one
  */
 async function loot(retired: string, present: string, folder: string, policy: string): Promise<string[]> {
-  await editPolicies([at(policy)], (forged) => {
+  await editPolicy(at(policy), (forged) => {
     forged.add(['apps', APP.appId, 'composeHashes'], FOREIGN);
     forged.add(['kms', 'mrAggregated'], String(machine(present).measurement));
     setRevision(forged, forged.number + 1000);

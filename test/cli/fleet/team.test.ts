@@ -5,7 +5,7 @@ import { afterAll, beforeEach, expect, it, vi } from 'vitest';
 import { PostgresServer } from '../../../bench/postgres-server.js';
 import { tokenForMachine } from '../../../src/cli/fleet/machines/admin-tokens.js';
 import { readFleetFile, type ReplicaEntry } from '../../../src/cli/shared/fleet-file/fleet-file.js';
-import { editPolicies } from '../../../src/cli/policy/edit.js';
+import { editPolicy } from '../../../src/cli/policy/edit.js';
 import { hex } from '../../../src/lib/encoding/hex.js';
 import { readMachines } from '../../../src/cli/fleet/folder/machines.js';
 import { APP, Operator } from '../../support/fleet/operator.js';
@@ -160,7 +160,7 @@ it('an upgrade takes four, and can replace the admin token', async () => {
 
 it('an old copy of the folder gives no new machine the replaced token, whatever its policy says', async () => {
   const old = readFleetFile(at('fleet.toml'));
-  const copy = { ...old, directory: at('safe/old'), policyFiles: [] };
+  const copy = { ...old, directory: at('safe/old'), policy: null };
   const { isNew } = await tokenForMachine(
     { fleet: copy, without: [] },
     { ...old.replicas[0], shape: {} } as ReplicaEntry,
@@ -207,7 +207,7 @@ it("a colleague without the retired machines' logs blocks a revoked version afte
 
   // A leak record of dstack-node 0.6 may lack that version.
   const setVersions = (blocked: string[], allowed: string[]) =>
-    editPolicies([server.url()], (edited) => {
+    editPolicy(server.url(), (edited) => {
       edited.set(['apps', appId, 'leak', 'composeHashes'], blocked);
       edited.set(['apps', appId, 'composeHashes'], allowed);
     });
@@ -220,8 +220,8 @@ it("a colleague without the retired machines' logs blocks a revoked version afte
 
 it('a leak of the root takes six, and neither a token nor a version of before returns', async () => {
   const neverServed = 'cd'.repeat(32);
-  await editPolicies([server.url()], (edited) => edited.add(['apps', APP.appId, 'composeHashes'], neverServed));
-  await editPolicies([server.url()], (edited) => void edited.remove(['apps', APP.appId, 'composeHashes'], neverServed));
+  await editPolicy(server.url(), (edited) => edited.add(['apps', APP.appId, 'composeHashes'], neverServed));
+  await editPolicy(server.url(), (edited) => void edited.remove(['apps', APP.appId, 'composeHashes'], neverServed));
   const [leaked, oldFile] = [tokenHashes(), readFileSync(practice.fleetFile, 'utf8')];
   cpSync(at('secrets'), at('safe/secrets'), { recursive: true });
   expect(await operator.run('rotate --leaked', 4)).toContain("the key of the policy service's CA");

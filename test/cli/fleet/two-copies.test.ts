@@ -1,15 +1,5 @@
 // One fleet, in order, whose policy service has a copy of the workstation's file.
-import {
-  copyFileSync,
-  cpSync,
-  existsSync,
-  globSync,
-  readFileSync,
-  renameSync,
-  rmSync,
-  truncateSync,
-  writeFileSync,
-} from 'node:fs';
+import { copyFileSync, cpSync, globSync, readFileSync, renameSync, rmSync, truncateSync, writeFileSync } from 'node:fs';
 import { dirname, join } from 'node:path';
 import { afterAll, expect, it, vi } from 'vitest';
 import { attestedPair, machineOf } from '../../../src/cli/dev/clients.js';
@@ -23,14 +13,16 @@ vi.setConfig({ testTimeout: 300_000 });
 const practice = await startPractice();
 afterAll(() => practice.close());
 const operator = new Operator(practice);
-const [master, served] = [join(practice.directory, 'master.json'), practice.policyFile];
-const bring = (): void => copyFileSync(master, served);
+const [own, served] = [join(practice.directory, 'own.json'), practice.policyFile];
+const bring = (): void => copyFileSync(own, served);
 const version = (number: number): string => `0${number}`.repeat(32);
 const KEY = /^[0-9a-f]{64}$/;
 const SETTLED = { timeout: 30_000 };
 
 async function edit(file: string, command: string, expected = 0): Promise<string> {
-  const { status, stdout, stderr } = await dstack(['policy', ...command.split(' '), '--policy', file]);
+  const { status, stdout, stderr } = await dstack(['policy', ...command.split(' '), '--policy', file], {
+    cwd: practice.directory,
+  });
   expect(status, stdout + stderr).toBe(expected);
   return stdout + stderr;
 }
@@ -40,8 +32,9 @@ const allow = (file: string, number: number): Promise<string> =>
     file,
     `allow --app-id ${APP.appId} --compose-hash ${version(number)} --os-image ${hex(practice.workspace.image)}`,
   );
-const revoke = (file: string, number: number): Promise<string> =>
-  edit(file, `revoke --compose-hash ${version(number)}`);
+const revoke = (file: string, number: number, expected = 0): Promise<string> =>
+  edit(file, `revoke --compose-hash ${version(number)}`, expected);
+const DIFFERS = /differs from the policy in force on a.*Fetch the file.*every revocation.*must read \S+own.json/s;
 
 /** The key that this version gets from the first replica at its boot, or the refusal. */
 async function keyOf(number: number): Promise<string> {
@@ -61,33 +54,55 @@ async function keyOf(number: number): Promise<string> {
 }
 
 async function deploy(number: number): Promise<string> {
-  await allow(master, number);
+  await allow(own, number);
   bring();
   await expect.poll(() => keyOf(number), SETTLED).toMatch(KEY);
   return keyOf(number);
 }
 
-/** The command must leave the file alone, and not ask for it at the service as it is. */
-async function refuses(command: string, reason: string | RegExp): Promise<void> {
-  const before = readFileSync(master, 'utf8');
-  const text = await operator.run(command, 1);
+/** The command must leave the file alone. */
+async function refuses(command: string, reason: string | RegExp, status = 1): Promise<void> {
+  const before = readFileSync(own, 'utf8');
+  const text = await operator.run(command, status);
   expect(text).toMatch(reason);
-  expect(text).not.toContain('Bring');
-  expect(readFileSync(master, 'utf8')).toBe(before);
+  expect(readFileSync(own, 'utf8')).toBe(before);
 }
 
-it('sets a fleet up, and goes on from its own edits that are not in force yet', async () => {
-  copyFileSync(served, master);
-  operator.edit('policy.json', 'master.json');
+it('sets a fleet up, and makes no edit before the last one is in force', async () => {
+  copyFileSync(served, own);
+  operator.edit('policy.json', 'own.json');
   practice.addReplicas('a', 'b');
   await operator.run('apply', 4);
   bring();
   await practice.deploy('a');
-  expect(await operator.run('apply', 4)).toMatch(/register root epoch 0.*allow the KMS b/s);
+  const first = await operator.run('apply', 4);
+  expect(first).toMatch(/register root epoch 0.*is not known which is newer/s);
+  expect(first).not.toContain('allow the KMS b');
+  bring();
+  expect(await operator.run('apply', 4)).toMatch(/allow the KMS b.*Deploy b.*must read \S+own.json/s);
   bring();
   await practice.deploy('b');
   await operator.run('apply');
-  expect(existsSync(join(practice.directory, 'pending-edits.json'))).toBe(false);
+});
+
+it('ends a revocation with status 0 only when no replica gives the key, and saves it in any case', async () => {
+  for (const number of [4, 5, 6]) await deploy(number);
+  expect(await revoke(own, 4, 4)).toMatch(/saved, but not known to be in force:\n +a: it STILL DECIDES.*\n +b: /);
+  expect(await keyOf(4)).toMatch(KEY);
+  bring();
+  expect(await revoke(served, 5)).toContain('in force on every replica');
+  expect(await keyOf(5)).not.toMatch(KEY);
+
+  await practice.stop('b');
+  const command = `revoke --compose-hash ${version(6)} --json`;
+  expect(JSON.parse(await edit(served, command, 4))).toMatchObject({
+    written: true,
+    inForce: false,
+    unconfirmed: [{ replica: 'b' }],
+  });
+  expect(await keyOf(6)).not.toMatch(KEY);
+  await practice.deploy('b');
+  copyFileSync(served, own);
 });
 
 it('does not undo a revocation that was made at the service', async () => {
@@ -97,31 +112,31 @@ it('does not undo a revocation that was made at the service', async () => {
   await revoke(served, 9);
   expect(await operator.run('status', 1)).toContain('differs from the policy in force');
   practice.addReplicas('c', 'e');
-  await refuses('apply', /differs from the policy in force on a, b.*Fetch the file.*every revocation/s);
-  await revoke(master, 9);
-  expect(await operator.run('apply', 4)).toMatch(/Deploy c.*send-policy/s);
+  await refuses('apply', DIFFERS, 4);
+  await revoke(own, 9);
+  expect(await operator.run('apply', 4)).toMatch(/allow the KMS c.*must read/s);
+  bring();
+  expect(await operator.run('apply', 4)).toMatch(/allow the KMS e.*Deploy c/s);
   await practice.deploy('c', 'e');
   // The same after the command's edit, while the new machine waits for it.
   await revoke(served, 7);
-  await expect.poll(() => keyOf(7), SETTLED).not.toMatch(KEY);
-  await refuses('apply', /differs from the policy in force on a, b.*Fetch the file.*every revocation/s);
-  await revoke(master, 7);
+  await refuses('apply', DIFFERS, 4);
+  await revoke(own, 7, 4);
   bring();
   await operator.run('apply');
   for (const revoked of [7, 9]) expect(await keyOf(revoked)).not.toMatch(KEY);
 });
 
-it('retires nothing by a file that was edited by hand, and then two machines with one delivery', async () => {
-  await allow(master, 8);
+it('retires nothing by a file that was edited by hand, and then each machine with a delivery', async () => {
+  await allow(own, 8);
   practice.removeReplicas('c', 'e');
-  await refuses('apply', 'it is not known which is newer');
+  await refuses('apply', 'it is not known which is newer', 4);
   bring();
-  expect(await operator.run('apply', 4)).toMatch(/Bring.*remove the KMS c.*remove the KMS e/s);
-  // The pending edit explains no other difference.
-  await revoke(served, 8);
-  await expect.poll(() => keyOf(8), SETTLED).not.toMatch(KEY);
-  await refuses('apply', 'differs from the policy in force');
-  await revoke(master, 8);
+  const output = await operator.run('apply', 4);
+  expect(output).toContain('remove the KMS c');
+  expect(output).not.toContain('remove the KMS e');
+  bring();
+  expect(await operator.run('apply', 4)).toContain('remove the KMS e');
   bring();
   await operator.run('apply');
   for (const name of ['c', 'e']) await practice.stop(name);
@@ -131,28 +146,28 @@ it('takes a second leak of an application for no repetition of the first', async
   const command = (to: number): string => `rotate --leaked --app ${APP.appId} --to ${to}`;
   const first = await keyOf(1);
   const unmarked = readFileSync(served);
-  expect(await operator.run(command(1), 4)).toContain('Bring');
-  const marked = readFileSync(master);
-  writeFileSync(master, unmarked);
+  expect(await operator.run(command(1), 4)).toMatch(DIFFERS);
+  const marked = readFileSync(own);
+  writeFileSync(own, unmarked);
   expect(await operator.run('status', 1)).toContain(`Next: dstack fleet ${command(1)}`);
-  writeFileSync(master, marked);
+  writeFileSync(own, marked);
   bring();
   expect(await operator.run(command(1))).toContain('Never allow an earlier version again');
   // These were revoked before the leak, so only a log shows that they have had the keys.
   for (const earlier of [7, 9])
-    expect(await edit(master, `allow --app-id ${APP.appId} --compose-hash ${version(earlier)}`, 1)).toContain('leaked');
+    expect(await edit(own, `allow --app-id ${APP.appId} --compose-hash ${version(earlier)}`, 1)).toContain('leaked');
   await refuses(`${command(1)} --without a`, /did not get the whole audit log of a.*give --to 2/s);
   const second = await deploy(2);
 
   await refuses(command(1), 'give --to 2');
-  expect(await edit(master, `leaked --app-id ${APP.appId} --to 1`, 1)).toContain('give --to 2');
+  expect(await edit(own, `leaked --app-id ${APP.appId} --to 1`, 1)).toContain('give --to 2');
   // With the version revoked, the file looks as it did after the first leak.
-  await revoke(master, 2);
-  bring();
+  await revoke(served, 2);
+  copyFileSync(served, own);
   await refuses(command(1), 'give --to 2');
   await refuses(`${command(1)} --without a`, /has been served under app epoch 1.*give --to 2/s);
 
-  await allow(master, 2);
+  await allow(own, 2);
   bring();
   await operator.run(command(2), 4);
   bring();
@@ -165,11 +180,11 @@ it('takes a second leak of an application for no repetition of the first', async
 });
 
 it('goes on after a confirmed rollback, and takes no epoch from before it for a leak', async () => {
-  const before = readFileSync(master, 'utf8');
+  const before = readFileSync(own, 'utf8');
   await operator.run(`rotate --app ${APP.appId} --to 3`, 4);
   bring();
   expect(await operator.run(`rotate --app ${APP.appId} --to 3`)).toContain('seal its secrets again');
-  writeFileSync(master, before);
+  writeFileSync(own, before);
   bring();
   expect(await operator.run('status', 1)).toContain('has lost an app epoch');
   for (const name of ['a', 'b']) await operator.administer(name, `epochs rollback --app-id ${APP.appId} --app-epoch 2`);
@@ -200,9 +215,9 @@ it('goes on after the edit of its record that the manual gives for an epoch that
 });
 
 it('saves no policy that has lost a mark, and notices a disk that has gone back', async () => {
-  const marked = readFileSync(master, 'utf8');
+  const marked = readFileSync(own, 'utf8');
   writeFileSync(
-    master,
+    own,
     JSON.stringify(JSON.parse(marked), (key, value) => (key === 'leak' ? undefined : value)),
   );
   bring();
@@ -210,7 +225,7 @@ it('saves no policy that has lost a mark, and notices a disk that has gone back'
   expect(await operator.run('backup', 1)).toMatch(
     /the roots, but no policy.*has lost an app epoch or a leak record.*lacks the leak record/s,
   );
-  writeFileSync(master, marked);
+  writeFileSync(own, marked);
   bring();
 
   const [keys = ''] = globSync(join(practice.directory, 'disks/a/*/keys'));

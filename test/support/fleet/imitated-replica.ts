@@ -61,7 +61,7 @@ export async function soundFleet(epochs = [CURRENT]) {
   const places = `"${kms.url}"\nattestation.urls = { pccs = "${port.url}", amd_kds = "${port.url}" }`;
   const file = readFleetFile(writeFleet(PRODUCTION_FLEET.replace('"https://policy.example.com"', places)));
   const entry = { ...(file.replicas[0] as ReplicaEntry), url: kms.url, admin: port.url };
-  const fleet: FleetFile = { ...file, policyFiles: [], replicas: [entry] };
+  const fleet: FleetFile = { ...file, policy: null, replicas: [entry] };
   const at = (name: string): string => join(fleet.directory, name);
   const write = (name: string, text: string): string => (writeFileSync(at(name), text), at(name));
   const facts = {
@@ -77,7 +77,7 @@ export async function soundFleet(epochs = [CURRENT]) {
   for (const [epoch, keys] of epochs.entries()) await keepJson(at(`roots/${epoch}.json`), keys);
   const run = (changes: Partial<FleetFile> = {}): Run => ({ fleet: { ...fleet, ...changes }, without: [], say() {} });
   const withPolicy = (policy: object, changes = {}): Run =>
-    run({ policyFiles: [write('policy.json', JSON.stringify(policy))], ...changes });
+    run({ policy: write('policy.json', JSON.stringify(policy)), ...changes });
   const openLeak = (machines = ['old']) => keepJson(at('leak.json'), { rootEpoch: 1, machines, versions: [] });
   return { fleet, entry, kms, port, answers, admin, at, write, record, run, withPolicy, openLeak };
 }

@@ -66,10 +66,9 @@ export const FILE = {
   follows: () => true,
   isMadeFrom: () => false,
   ...new PolicyDocument('{}').review(),
-  digests: ['now'],
-  earlierDigests: ['before'],
+  digest: 'now',
 };
-export const ROTATED = { roots: [rootOf(0), rootOf(1)], newestServed: 1, files: [] };
+export const ROTATED = { roots: [rootOf(0), rootOf(1)], newestServed: 1, store: null };
 
 export function pictureOf(replicas: Replica[], more: Partial<Picture> = {}): Picture {
   const { without = [], leaving = [] } = more;
@@ -98,7 +97,7 @@ export function pictureOf(replicas: Replica[], more: Partial<Picture> = {}): Pic
     unreadDatabase: null,
     isDatabaseEmpty: false,
     newerCopy: null,
-    files: [FILE],
+    store: FILE,
     roots: [rootOf(0)],
     newestServed: 0,
     firstSafeEpoch: 0,
@@ -110,7 +109,7 @@ export const findingsOf = (...given: Parameters<typeof pictureOf>) => judge(pict
 
 export const [A, B] = [replica('a'), replica('b')];
 export const WITNESS = replica('a', { policyDigest: null, revision: { number: 6, hash: 'aa', isRefusing: true } });
-export const numbered = (number: number) => ({ files: [{ ...FILE, revision: { number, hash: 'aa' } }] });
+export const numbered = (number: number) => ({ store: { ...FILE, revision: { number, hash: 'aa' } } });
 export const SAVED = { status: { ...statusWith(), backedUpHash: Uint8Array.of(0) } };
 export const PEER = { findings: [{ code: 'PEER', peer: 'https://b', text: 'it differs' }] };
 

@@ -8,7 +8,7 @@ import { OS_IMAGES } from '../machine/os-images.js';
 export const PROVIDER = 'ab'.repeat(32);
 
 export const PRODUCTION_FLEET = `# The KMS of example.com.
-policy = ["policy.json"]
+policy = "policy.json"
 
 [machine]
 image = "registry.example.com/dstack-kms@sha256:${'d1'.repeat(32)}"

@@ -25,7 +25,7 @@ export const commandsIn = (report: string): string[] => report.match(/(?<=^ {4})
 /** It ends with the test. @param served what the instances read */
 export async function restoredFleet(practice: Practice, served: string) {
   onTestFinished(() => practice.close());
-  const { directory, workspace, policyFile: master } = practice;
+  const { directory, workspace, policyFile } = practice;
   const operator = new Operator(practice);
   const instances = [await restartableService(served), await restartableService(served)];
   const balancer = await tcpBalancer((connection) => Number(new URL(String(instances[connection % 2]?.url)).port));
@@ -55,28 +55,27 @@ export async function restoredFleet(practice: Practice, served: string) {
     operator,
     shell,
     health,
-    number: async (policy = master) => (await loadPolicy(policy)).number,
+    number: async (policy = policyFile) => (await loadPolicy(policy)).number,
     restart: (count = 2) => Promise.all(instances.slice(0, count).map((one) => one.restart(served))),
-    revoke: (name: Version, policy = master) => revoke(undefined, editOf(policy, VERSIONS[name])),
-    allow: (name: Version, policy = master) =>
+    revoke: (name: Version, policy = policyFile) => revoke(undefined, editOf(policy, VERSIONS[name])),
+    allow: (name: Version, policy = policyFile) =>
       allow(undefined, { ...editOf(policy, VERSIONS[name]), osImage: [hex(workspace.image)] }),
     /** An edit that decides nothing. */
-    edit: (policy = master) => allow(undefined, { policy, json: true, osImage: [String(++images).padStart(64, '0')] }),
+    edit: (policy = policyFile) =>
+      allow(undefined, { policy, json: true, osImage: [String(++images).padStart(64, '0')] }),
     async allowAll() {
       for (const hash of Object.values(VERSIONS))
-        await allow(undefined, { ...editOf(master, hash), osImage: [hex(workspace.image)] });
+        await allow(undefined, { ...editOf(policyFile, hash), osImage: [hex(workspace.image)] });
     },
     /** Both instances and the replica have read the policy when this ends. */
     async serves(...names: Version[]) {
       await health();
       await expect.poll(getsKeys, SETTLED).toEqual(names);
     },
-    /** @param deliver puts the master copy in force */
-    async setUp(deliver: () => Promise<unknown> = async () => undefined) {
+    async setUp() {
       practice.addReplicas('a');
       for (let round = 0; (await operator.start('apply')).status !== 0; round++) {
         expect(round, 'the rounds of `apply`').toBeLessThan(4);
-        await deliver();
         if (round === 0) await practice.deploy('a');
       }
       const { temp_ca_cert: cert, temp_ca_key: key } = await call(null, 'GetTempCaCert');

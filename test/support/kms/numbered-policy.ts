@@ -2,7 +2,7 @@
 import { writeFileSync } from 'node:fs';
 import { expect, onTestFinished } from 'vitest';
 import { startPolicyService } from '../../../src/policy-service/policy-service.js';
-import { editPolicies } from '../../../src/cli/policy/edit.js';
+import { editPolicy } from '../../../src/cli/policy/edit.js';
 import { renumber } from '../../../src/cli/policy/renumber.js';
 import { sparePort } from '../../../src/cli/dev/free-port.js';
 import { hex } from '../../../src/lib/encoding/hex.js';
@@ -34,7 +34,7 @@ export async function numberedKms(where: 'own file' | 'service', more = {}) {
   const service = where === 'service' ? await restartableService(file) : null;
   const core = service === null ? {} : { auth_api: { type: 'webhook', webhook: { url: service.url } } };
   const kms = await Replica.onboarding([KEPT, REVOKED], { workspace, core: { ...core, ...more } });
-  await editPolicies([file], (policy) => {
+  await editPolicy(file, (policy) => {
     policy.set(['kms', 'allowAnyDevice'], true);
     for (const { appId } of [KEPT, REVOKED]) policy.set([...policy.apps(hex(appId)).flat(), 'allowAnyDevice'], true);
   });

@@ -117,7 +117,7 @@ function isLastBackupUpToDate(picture: Picture): boolean {
     isNewestRootBackedUp(replicas) &&
     isNewestRootBackedUp(replicas, picture.rootsInLastBackup ?? []) &&
     picture.machines.every(({ name }) => picture.machinesInLastBackup?.includes(name)) &&
-    sinceLastBackup(picture.fleet, picture.files[0]?.parts) === 'nothing'
+    sinceLastBackup(picture.fleet, picture.store?.parts) === 'nothing'
   );
 }
 
@@ -202,5 +202,5 @@ async function exportRoots(run: Run, source: Administered, rootEpoch: number): P
 
 async function savePolicy(fleet: FleetFile, backup: string): Promise<void> {
   const policy = await policyCopy(fleet);
-  if (policy !== null) await addPolicyToBackup(backup, String(fleet.policyFiles[0]), policy);
+  if (policy !== null) await addPolicyToBackup(backup, String(fleet.policy), policy);
 }

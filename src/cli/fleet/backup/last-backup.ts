@@ -65,9 +65,9 @@ export type PolicyChange = 'nothing' | 'rules' | 'epochs' | 'unsaved' | 'unknown
  * epoch differs, 'rules' for any other difference, and 'unknown' if there is no backup or no policy to compare.
  */
 export function sinceLastBackup(fleet: FleetFile, present: PolicyParts | undefined): PolicyChange {
-  const [path] = fleet.policyFiles;
+  const path = fleet.policy;
   const backup = lastBackup(fleet);
-  if (path === undefined || present === undefined || backup === null) return 'unknown';
+  if (path === null || present === undefined || backup === null) return 'unknown';
   const copy = policyInBackup(backup, path);
   if (copy === null) return 'unsaved';
   const saved = loadPolicyFile(copy).review().parts;

@@ -50,14 +50,6 @@ export function policyInBackup(backup: string, place: string): string | null {
   return existsSync(copy) ? copy : null;
 }
 
-/** The last file that send-policy has sent to each copy of this master copy. */
-export function sentPolicies(master: string): string[] {
-  const [folder, start] = [dirname(master), `${basename(master)}.sent-`];
-  return globSync('*.last', { cwd: folder })
-    .filter((name) => name.startsWith(start))
-    .map((name) => join(folder, name));
-}
-
 /** Makes the folder of a new backup, and lets `write` make its backup.json. If that fails, the folder is removed. */
 export async function createBackup<T>(
   fleet: Folder,

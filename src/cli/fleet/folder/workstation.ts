@@ -20,7 +20,7 @@ import {
 import { refused } from '../run.js';
 import { ADOPTED_TOKEN, WORKSTATION_FILE } from '../../shared/fleet-folder/paths.js';
 
-/** The files to save. The policy is not among them, since a recovery must not replace its master copy by an old one. */
+/** The files to save. The policy is not among them, since a recovery must not replace the live policy by an old one. */
 const STATE = [
   'machines/*/*',
   'retired/*/{machine.json,listed,set-up,log-not-saved}',
@@ -54,11 +54,11 @@ export async function saveWorkstation(fleet: FleetFile, holders: BackupPolicy, f
  * The files that fleet.toml names, as paths relative to its folder. A file outside that folder, or a missing one, is
  * left out.
  */
-function namedFiles({ directory, rootCa, policyFiles, settings, replicas }: FleetFile): string[] {
+function namedFiles({ directory, rootCa, policy, settings, replicas }: FleetFile): string[] {
   const named = [
     rootCa,
     // Of a database's files, only the CA is saved. The key of a login is personal, as its password is.
-    ...policyFiles.filter(isDatabaseUrl).map((url) => readDatabaseUrl(url).files.sslrootcert),
+    policy !== null && isDatabaseUrl(policy) ? readDatabaseUrl(policy).files.sslrootcert : null,
     ...Object.keys(COPIED_FILES).map((key) => valueAt(settings, key)),
     ...replicas.flatMap(({ shape }) => [shape.extra_ca, shape.vm_config]),
   ];

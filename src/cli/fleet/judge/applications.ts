@@ -5,7 +5,6 @@ import { appList, type KeyHistory } from '../../../kms/rotation/key-history.js';
 import { shellWord } from '../../shell-word.js';
 import type { FleetApplications } from '../state/applications.js';
 import { type Finding, finding, POLICY } from '../finding.js';
-import { hasDatabase } from '../../shared/fleet-file/fleet-file.js';
 import type { Picture } from '../state/picture.js';
 import { policyOptions } from '../../shared/fleet-file/policy-places.js';
 import { versionsIn } from '../policy/policy-versions.js';
@@ -53,8 +52,8 @@ function withoutMoved({ details }: Picture, joined: Applications): Applications 
 
 /** undefined unless fleet.toml names the policy. */
 function stayRemedy({ fleet }: Picture): string | undefined {
-  if (fleet.policyFiles.length === 0) return undefined;
-  return `Let them stay on their root first: run \`dstack policy stay --app-id <id> ${policyOptions(fleet)}\` for each${hasDatabase(fleet) ? '' : ', and send the file to every other copy'}`;
+  if (fleet.policy === null) return undefined;
+  return `Let them stay on their root first: run \`dstack policy stay --app-id <id> ${policyOptions(fleet)}\` for each`;
 }
 
 /** Gives one note on what the activation does to the applications that were moved before it. */
@@ -94,9 +93,9 @@ function* replicaNotes(replicas: readonly Administered[], fleetNotes?: readonly 
 }
 
 /** Gives one note that names the applications which the policy keeps on a fixed root epoch. */
-function* stayNotes({ files }: Picture): Iterable<Finding> {
+function* stayNotes({ store }: Picture): Iterable<Finding> {
   const stays: string[] = [];
-  for (const [appId, entry] of files[0]?.parts.apps ?? [])
+  for (const [appId, entry] of store?.parts.apps ?? [])
     if (typeof entry === 'object' && entry.rootEpoch !== undefined)
       stays.push(`${appId} on root epoch ${entry.rootEpoch}`);
   if (stays.length > 0) yield finding('NOTE', '', `The policy keeps ${appList(stays)}.`);
@@ -108,7 +107,7 @@ function* stayNotes({ files }: Picture): Iterable<Finding> {
  * read.
  */
 function* unknownApplicationFindings(
-  { files, retired, without }: Picture,
+  { store, retired, without }: Picture,
   { history, joined, unread: withUnreadLog, unlisted: stillReadingLog }: FleetApplications,
   nextEpoch: number,
 ): Iterable<Finding> {
@@ -122,7 +121,7 @@ function* unknownApplicationFindings(
     yield unknownBecause(
       `the audit log of ${stillReadingLog.join(', ')} is still being read by its replica. Try again later`,
     );
-  const policyNamesAll = files.length > 0 || joined?.policyKind === 'listed';
+  const policyNamesAll = store !== null || joined?.policyKind === 'listed';
   if (policyNamesAll) return;
   if (joined === null) {
     const unpinned = [...history.apps].filter(([, { isPinned }]) => !isPinned).map(([appId]) => appId);
@@ -149,9 +148,9 @@ function* unknownApplicationFindings(
  * After a leak, it also says if this cannot be checked for lack of a policy file or of a complete log.
  */
 function* leakedPinFindings(picture: Picture, { history, unread }: FleetApplications): Iterable<Finding> {
-  const [file] = picture.files;
+  const file = picture.store;
   const withUnreadLog = picture.machines.filter(({ name }) => unread.includes(name));
-  if (picture.firstSafeEpoch > 0 && (file === undefined || withUnreadLog.length > 0)) {
+  if (picture.firstSafeEpoch > 0 && (file === null || withUnreadLog.length > 0)) {
     const whyNoPolicy =
       picture.unreadDatabase === null
         ? 'the fleet file names no policy file'
@@ -160,7 +159,7 @@ function* leakedPinFindings(picture: Picture, { history, unread }: FleetApplicat
       ? `this command failed to get the complete list of callers from the audit log of ${namesOf(withUnreadLog)}`
       : whyNoPolicy;
     const text = `It is not known whether an allowed version of an application still pins a leaked root, since ${cause}. Check that yourself: a version's pin is key_provider_id in its app-compose.json. To replace such a version, ${HOW_TO_LEAVE}.`;
-    yield file === undefined && picture.unreadDatabase === null
+    yield file === null && picture.unreadDatabase === null
       ? finding(
           'POLICY_NOT_CHECKED',
           POLICY,
@@ -168,7 +167,7 @@ function* leakedPinFindings(picture: Picture, { history, unread }: FleetApplicat
         )
       : finding('NOT_CHECKED', '', text);
   }
-  if (file === undefined) return;
+  if (file === null) return;
   const suspects = versionsWithOnlyLeakedKeys(picture, history);
   for (const { appId, hash } of versionsIn(file.parts))
     if (suspects.has(hash)) yield versionOnLeakedRootFinding(appId, hash, file.path);

@@ -5,7 +5,7 @@ import type { FleetFile } from '../../shared/fleet-file/fleet-file.js';
 import type { Machine } from '../folder/machines.js';
 import { isOfEarlierRelease, measurementsOf } from '../machines/machines.js';
 import { commandDuring } from '../leak/open-leak.js';
-import type { Picture, PolicyFile } from '../state/picture.js';
+import type { Picture, Store } from '../state/picture.js';
 import {
   type Administered,
   answersOnAdminPort,
@@ -67,13 +67,12 @@ function* readinessFindings(picture: Picture, replica: Administered): Iterable<F
 }
 
 /** Further sentences for a replica that its policy refuses, and that the workstation's policy lacks; otherwise "". */
-function revocationAdvice({ fleet, files, leak }: Picture, replica: Administered): string {
-  const lacksReplica = ({ parts: { kms } }: PolicyFile): boolean =>
+function revocationAdvice({ fleet, store, leak }: Picture, replica: Administered): string {
+  const lacksReplica = ({ parts: { kms } }: Store): boolean =>
     kms !== null && !measurementsOf(replica).some((one) => kms.mrAggregated.includes(one));
-  const file = files.find(lacksReplica);
-  if (file === undefined || !isRefusedByPolicy(replica)) return '';
+  if (store === null || !lacksReplica(store) || !isRefusedByPolicy(replica)) return '';
   const command = commandDuring(leak, APPLY);
-  return `. ${file.path} does not list this KMS. If it was revoked, remove its entry from ${fleet.path}, and run \`${command}\`. If the policy is an old copy, put the newest one back`;
+  return `. ${store.path} does not list this KMS. If it was revoked, remove its entry from ${fleet.path}, and run \`${command}\`. If the policy is an old copy, put the newest one back`;
 }
 
 /** A replica whose policy answers, but does not allow it, reports the states of its roots as 'unknown'. */

@@ -18,7 +18,7 @@ interface Revocation {
 /** @param otherSteps are printed too. A second revocation of one entry would fail */
 export function laterEditSteps(
   { undone, lines: ofCopy }: NewerCopy,
-  { fleet, files: [file], replicas }: Picture,
+  { fleet, store: file, replicas }: Picture,
   draft: string,
   otherSteps: readonly string[],
 ): string[] {

@@ -13,7 +13,7 @@ export interface Loss {
 }
 
 /** null unless the policy has gone back. */
-export function lossOf({ replicas, files: [file], isDatabaseEmpty, newerCopy }: Picture): Loss | null {
+export function lossOf({ replicas, store: file, isDatabaseEmpty, newerCopy }: Picture): Loss | null {
   const serving = replicas.filter(serves);
   const isDatabase = isDatabaseEmpty || file?.isDatabase === true;
   const isLacking = (revision: Revision): boolean => file?.follows(revision) !== true;
@@ -28,7 +28,7 @@ export function lossOf({ replicas, files: [file], isDatabaseEmpty, newerCopy }: 
   const isCopyTelling = newerCopy !== null && (isDatabase || !serving.some(({ policyDigest }) => policyDigest));
   const lost = [
     ...witnesses.flatMap(ownRevision),
-    ...(file === undefined && !isDatabaseEmpty ? [] : ofService.filter(isLacking)),
+    ...(file === null && !isDatabaseEmpty ? [] : ofService.filter(isLacking)),
     ...(isCopyTelling ? [newerCopy.revision] : []),
   ];
   // Otherwise the service may miss a revision that the workstation's policy has.

@@ -1,8 +1,8 @@
-// Is the workstation's policy the one that the replicas decide by? If not, which of the two is newer?
+// Is the policy that fleet.toml names the one that the replicas decide by? If not, which of the two is newer?
 import { MAX_REVISION, renumberCommand } from '../../../kms/authorization/revision.js';
 import { shellWord } from '../../shell-word.js';
 import { type Finding, finding } from '../finding.js';
-import type { PolicyFile } from '../state/picture.js';
+import type { Store } from '../state/picture.js';
 import { namesOf, type Serving } from '../state/replicas.js';
 
 /** How a policy file differs from the policy in force. */
@@ -12,36 +12,34 @@ interface Difference {
     | 'both were edited'
     | 'file is newer'
     /** Neither has a revision, and a digest does not show which policy is newer. */
-    | 'order is unknown'
-    /** The file is ahead only by edits that the fleet commands have made. */
-    | 'own edits are unsent';
+    | 'order is unknown';
   /** The replicas that have another policy than the file. */
   readonly replicas: readonly Serving[];
   /** The highest revision that a replica has seen, or 0 if the policy has none. */
   readonly highest: number;
 }
 
-export const ABOUT_SEND_POLICY = 'For send-policy, see "Change the policy" in docs/guides/policy-service.md';
+const ABOUT_LIVE_POLICY = 'See "The policy in force" in docs/reference/fleet-file.md.';
+
+/** Says what the commands wait for while the replicas do not decide by this file. */
+export const servingAdvice = (path: string): string =>
+  `The policy service must read ${path} itself. If it reads a copy, replace that copy by this file.`;
 
 /**
  * Tells the operator how to merge a fetched file that may be newer or older than this one. Its revision does not tell
- * which, since unsent edits raise the revision of this file past that of a colleague's revocation.
+ * which, since other edits may have raised the revision of this file past that of a colleague's revocation.
  */
 export const mergeAdvice = (path: string): string =>
   `Repeat in ${path} every revocation that only the fetched file has, whatever its revision. Repeat its other edits too, unless it is an old copy, as after a restore.`;
 
 /**
- * Reports how a policy file or the database differs from the policy in force, and the mistakes in it.
+ * Reports how the policy file or the database differs from the policy in force.
  * @param replicas the replicas that show the digest of their policy
  */
-export function* inForceFindings(file: PolicyFile, replicas: readonly Serving[]): Iterable<Finding> {
-  if (file.isDatabase) yield* databaseFindings(file, replicas);
-  else {
-    const difference = differenceOf(file, replicas.map(withoutHighestRevision));
-    if (difference !== null) yield differenceFinding(file, difference);
-  }
-  const { path, problems } = file;
-  for (const text of problems) yield finding('POLICY_MISTAKE', path, `${path}: ${text}`);
+export function* inForceFindings(store: Store, replicas: readonly Serving[]): Iterable<Finding> {
+  if (store.isDatabase) return yield* databaseFindings(store, replicas);
+  const difference = differenceOf(store, replicas.map(withoutHighestRevision));
+  if (difference !== null) yield differenceFinding(store, difference);
 }
 
 /** A proxy may repeat that revision for any content, so that the replica serves until it is replaced. */
@@ -53,7 +51,7 @@ const withoutHighestRevision = (replica: Serving): Serving =>
  * before the replicas were asked, and `revision` that from afterwards.
  */
 function* databaseFindings(
-  { path, digests, revision, numberBefore }: PolicyFile,
+  { path, digest, revision, numberBefore }: Store,
   replicas: readonly Serving[],
 ): Iterable<Finding> {
   // Somebody may have edited the database after a replica had answered. That replica is not behind.
@@ -61,7 +59,7 @@ function* databaseFindings(
     const seen = replica.revision?.number ?? 0;
     return seen >= numberBefore && seen < revision.number;
   };
-  const differing = replicas.filter((one) => !digests.includes(one.policyDigest ?? '') && !answeredBeforeEdit(one));
+  const differing = replicas.filter((one) => one.policyDigest !== digest && !answeredBeforeEdit(one));
   if (differing.length > 0)
     yield finding('POLICY_DIFFERS', path, [
       `revision ${revision.number} of ${path} is not the policy in force on ${namesOf(differing)}.`,
@@ -71,15 +69,14 @@ function* databaseFindings(
 
 /**
  * Compares a policy file with the policy in force on these replicas, and decides which is newer. Returns null if they
- * are the same. Revisions decide where there are any. A replica that has one of the file's `earlierDigests` lacks only
- * edits that the fleet commands have made.
+ * are the same. Revisions decide where there are any.
  */
 function differenceOf(
-  { digests, earlierDigests, revision, follows: descendsFrom }: PolicyFile,
+  { digest, revision, follows: descendsFrom }: Store,
   replicas: readonly Serving[],
 ): Difference | null {
   const highest = Math.max(0, ...replicas.map((one) => one.revision?.number ?? 0));
-  const differing = replicas.filter(({ policyDigest }) => !digests.includes(policyDigest ?? ''));
+  const differing = replicas.filter(({ policyDigest }) => policyDigest !== digest);
   if (highest > revision.number) return { kind: 'file is older', replicas: differing, highest };
   if (differing.length === 0) return null;
 
@@ -89,43 +86,39 @@ function differenceOf(
   );
   const hasSameNumber = differing.some((one) => one.revision?.number === revision.number);
   if (hasRevisions && (hasSameNumber || isForked)) return { kind: 'both were edited', replicas: differing, highest };
-
-  const unexplained = differing.filter(({ policyDigest }) => !earlierDigests.includes(policyDigest ?? ''));
-  if (unexplained.length === 0) return { kind: 'own edits are unsent', replicas: differing, highest };
-  return { kind: hasRevisions ? 'file is newer' : 'order is unknown', replicas: unexplained, highest };
+  return { kind: hasRevisions ? 'file is newer' : 'order is unknown', replicas: differing, highest };
 }
 
-function differenceFinding({ path, revision }: PolicyFile, { kind, replicas, highest }: Difference): Finding {
+function differenceFinding({ path, revision }: Store, { kind, replicas, highest }: Difference): Finding {
   const names = namesOf(replicas);
   const renumber = `\`${renumberCommand(highest, shellWord(path))}\``;
   switch (kind) {
     case 'file is older':
       return finding('POLICY_DIFFERS', path, [
-        `${path} is older than revision ${highest}, which is in force. Do not send it.`,
-        `Replace it by the file with revision ${highest}, from the policy service or from ${path}.sent-….last, which send-policy keeps. In the replacement, repeat the edits that you have not sent, and every revocation that it lacks.`,
+        `${path} is older than revision ${highest}, which is in force. Do not put it in force.`,
+        `Replace it by the file with revision ${highest}, from the policy service. In the replacement, repeat your edits that are not in force, and every revocation that it lacks.`,
         `If nobody has revision ${highest} any more, replace ${path} by the newest copy in backups/, if that is newer. Repeat the lost edits in it, revocations above all, and only then run ${renumber}.`,
         'See "If the policy has gone back" in docs/guides/policy-service.md.',
       ]);
     case 'both were edited':
       return finding('POLICY_DIFFERS', path, [
         `${path} differs from the policy in force on ${names}, and does not descend from the revision that is in force there.`,
-        `Fetch the file of the policy service, and repeat in ${path} every edit that only that file has, revocations above all. Then run ${renumber}, and send ${path} with send-policy. ${ABOUT_SEND_POLICY}.`,
+        `Fetch the file of the policy service, and repeat in ${path} every edit that only that file has, revocations above all. Then run ${renumber}.`,
+        servingAdvice(path),
+        ABOUT_LIVE_POLICY,
       ]);
     case 'file is newer':
       return finding('POLICY_BEHIND', path, [
         `${path} has revision ${revision.number}, but an earlier one is in force on ${names}.`,
-        `Send ${path} with send-policy, which refuses if somebody else has changed the service's file. ${ABOUT_SEND_POLICY}.`,
+        servingAdvice(path),
+        ABOUT_LIVE_POLICY,
       ]);
     case 'order is unknown':
       return finding('POLICY_DIFFERS', path, [
         `${path} differs from the policy in force on ${names}, and it is not known which is newer.`,
-        `Fetch the file that is in force, from the policy service or from the replicas. ${mergeAdvice(path)} Only then put ${path} in force, by sending it with send-policy. ${ABOUT_SEND_POLICY}.`,
+        `Fetch the file that is in force, from the policy service or from the replicas. ${mergeAdvice(path)} Only then put ${path} in force.`,
+        servingAdvice(path),
+        ABOUT_LIVE_POLICY,
       ]);
-    case 'own edits are unsent':
-      return finding(
-        'POLICY_UNDELIVERED',
-        path,
-        `the fleet commands have edited ${path}, and those edits are not in force on ${names}. Send that file to the policy service or the replicas with send-policy. ${ABOUT_SEND_POLICY}`,
-      );
   }
 }

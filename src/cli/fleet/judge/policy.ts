@@ -7,7 +7,7 @@ import { type Finding, finding, POLICY } from '../finding.js';
 import type { Machine } from '../folder/machines.js';
 import { CURRENT_CA } from '../../shared/fleet-folder/paths.js';
 import { measurementsOf } from '../machines/machines.js';
-import type { Picture, PolicyFile } from '../state/picture.js';
+import type { Picture, Store } from '../state/picture.js';
 import { policyOptions } from '../../shared/fleet-file/policy-places.js';
 import { versionsIn } from '../policy/policy-versions.js';
 import { answersOnAdminPort, type Replica, serves, type Serving } from '../state/replicas.js';
@@ -33,7 +33,7 @@ export function replicasShowingPolicy({ replicas, leaving }: Picture): readonly 
  * the policy should not allow: retired and unknown KMSs, leaked versions, and app epochs that have gone back.
  */
 export function* policyFindings(picture: Picture): Iterable<Finding> {
-  const { files, unreadDatabase } = picture;
+  const { store, unreadDatabase } = picture;
   const replicasWithDigest = replicasShowingPolicy(picture);
   // judge/revisions.ts reports a lost revision, which explains why the replicas show no policy or another one.
   const isRevisionLost = lossOf(picture) !== null;
@@ -41,17 +41,24 @@ export function* policyFindings(picture: Picture): Iterable<Finding> {
   if (unreadDatabase !== null && !(isRevisionLost && picture.isDatabaseEmpty))
     yield finding('POLICY_SILENT', '', unreadDatabase);
   if (notShownFinding !== null) yield notShownFinding;
-  for (const file of files) {
-    if (!isRevisionLost) yield* inForceFindings(file, replicasWithDigest);
-    yield* retiredKmsFindings(picture, file);
-    yield* leakedVersionFindings(picture, file);
+  if (store !== null && !isRevisionLost) {
+    yield* inForceFindings(store, replicasWithDigest);
+    yield* store.problems.map((text) => finding('POLICY_MISTAKE', store.path, `${store.path}: ${text}`));
   }
+  yield* lostRevocations(picture);
   if (isFolderBehindPolicy(picture)) yield finding('NOTE', '', OLD_FOLDER_NOTE);
   yield* foreignKmsFindings(picture);
-  for (const { path, revision } of files) if (revision.number === 0) yield noRevisionNote(path);
+  if (store?.revision.number === 0) yield noRevisionNote(store.path);
   yield* picture.rolledBackApps.map(rolledBackFinding);
-  yield* differingPolicyFindings(files, replicasWithDigest);
+  if (store === null) yield* differingPolicyFindings(replicasWithDigest);
   yield* missingDigestFindings(picture, isRevisionLost || notShownFinding?.code === 'POLICY_SILENT');
+}
+
+/** The finding of `policyFindings` which says that replicas decide by another policy than the file, if there is one. */
+export function fileDifferences(picture: Picture): Finding[] {
+  const { store } = picture;
+  if (store === null || store.isDatabase || lossOf(picture) !== null) return [];
+  return [...inForceFindings(store, replicasShowingPolicy(picture))];
 }
 
 /**
@@ -59,31 +66,29 @@ export function* policyFindings(picture: Picture): Iterable<Finding> {
  * to compare, the fleet has never served a root, its policy has no digest, or no replica serves and --without was
  * given.
  */
-function policyNotShownFinding({ files, replicas, leaving, without, newestServed }: Picture): Finding | null {
+function policyNotShownFinding({ store, replicas, leaving, without, newestServed }: Picture): Finding | null {
   const serving = [...replicas, ...leaving].filter(serves);
   const isNewFleet = newestServed < 0;
   // Another party's policy service never shows a digest.
   const hasNoDigest = serving.some(({ policyDigest }) => policyDigest === '');
-  if (files.length === 0 || isNewFleet || hasNoDigest) return null;
-  if (serving.length > 0) return unreachablePolicyFinding(files, serving);
+  if (store === null || isNewFleet || hasNoDigest) return null;
+  if (serving.length > 0) return unreachablePolicyFinding(store, serving);
   // With --without, the operator has said that replicas are lost.
-  return without.length > 0 ? null : noReplicaToAskFinding(files, leaving[0] ?? replicas[0]);
+  return without.length > 0 ? null : noReplicaToAskFinding(store, leaving[0] ?? replicas[0]);
 }
 
-const pathsOf = (files: readonly PolicyFile[]): string => files.map(({ path }) => path).join(' and ');
-
-/** The sentence which says that these files could not be compared with the policy in force. */
-const notComparedSentence = (files: readonly PolicyFile[]): string =>
-  `no replica shows the policy in force, so it is not known whether ${pathsOf(files)} is up to date.`;
+/** The sentence which says that this policy could not be compared with the policy in force. */
+const notComparedSentence = (store: Store): string =>
+  `no replica shows the policy in force, so it is not known whether ${store.path} is up to date.`;
 
 /**
  * The finding for replicas that serve, but get no answer from their policy. If the policy has revisions, the service
  * may be refusing an old copy on purpose, so the operator is warned before restarting it.
  */
-function unreachablePolicyFinding(files: readonly PolicyFile[], serving: readonly Serving[]): Finding {
-  const isNumbered = files.some(({ revision }) => revision.number > 0);
+function unreachablePolicyFinding(store: Store, serving: readonly Serving[]): Finding {
+  const isNumbered = store.revision.number > 0;
   return finding('POLICY_SILENT', '', [
-    notComparedSentence(files),
+    notComparedSentence(store),
     'The replicas that can be asked get no usable answer from their policy.',
     ...firstPolicyFailure(serving),
     'Check that the policy service runs.',
@@ -101,12 +106,12 @@ function firstPolicyFailure(serving: readonly Serving[]): string[] {
 }
 
 /** The finding for a fleet in which no replica serves, so that none can show the policy in force. */
-function noReplicaToAskFinding(files: readonly PolicyFile[], replica: Replica | undefined): Finding {
-  const ifAllAreLost = files[0]?.isDatabase
+function noReplicaToAskFinding(store: Store, replica: Replica | undefined): Finding {
+  const ifAllAreLost = store.isDatabase
     ? 'If no replica can be started or restored, add --without <name> for each.'
-    : `If no replica can be started or restored, fetch the policy service's file. ${mergeAdvice(pathsOf(files))} Then add --without <name> for each lost replica.`;
+    : `If no replica can be started or restored, fetch the policy service's file. ${mergeAdvice(store.path)} Then add --without <name> for each lost replica.`;
   return finding('POLICY_NOT_SHOWN', replica?.name ?? '', [
-    notComparedSentence(files),
+    notComparedSentence(store),
     `No replica can be asked for its policy. Start or restore a replica: see docs/guides/disaster-recovery.md. ${ifAllAreLost}`,
   ]);
 }
@@ -127,13 +132,9 @@ function rolledBackFinding({ appId, appEpoch, leak, highest }: RolledBackApp): F
   ]);
 }
 
-/** Compares the policy files with each other. If there are none, it compares the replicas' policies. */
-function* differingPolicyFindings(files: readonly PolicyFile[], replicas: readonly Serving[]): Iterable<Finding> {
-  const [first, ...others] =
-    files.length > 0
-      ? files.map(({ path, digests }) => ({ name: path, digest: digests[0] }))
-      : replicas.map(({ name, policyDigest }) => ({ name, digest: policyDigest }));
-  for (const { name } of others.filter(({ digest }) => digest !== first?.digest))
+/** Compares the replicas' policies with each other, where no file or database can be read. */
+function* differingPolicyFindings([first, ...others]: readonly Serving[]): Iterable<Finding> {
+  for (const { name } of others.filter(({ policyDigest }) => policyDigest !== first?.policyDigest))
     yield finding(
       'POLICIES_DIFFER',
       name,
@@ -161,17 +162,16 @@ function* missingDigestFindings(picture: Picture, isCauseReported: boolean): Ite
       yield finding(code, name, `${name}: it gets no answer from its policy. Check that it can reach the policy`);
 }
 
-/** The measurements that these policies allow for a KMS, and that none of these machines has. */
-export function allowedMeasurementsNotAmong(machines: readonly Machine[], policies: readonly PolicyParts[]): string[] {
+/** The measurements that this policy allows for a KMS, and that none of these machines has. */
+export function allowedMeasurementsNotAmong(machines: readonly Machine[], policy: PolicyParts | undefined): string[] {
   const known = machines.flatMap(measurementsOf);
-  const allowed = new Set(policies.flatMap(({ kms }) => kms?.mrAggregated ?? []));
+  const allowed = new Set(policy?.kms?.mrAggregated);
   return [...allowed].filter((one) => !known.includes(one));
 }
 
 /** The measurements that the policy allows for a KMS, and that no machine of this folder has or had. */
-export function unknownMeasurements({ machines, replicas, retired, files }: Picture): string[] {
-  const policies = files.map(({ parts }) => parts);
-  return allowedMeasurementsNotAmong([...machines, ...replicas, ...retired], policies);
+export function unknownMeasurements({ machines, replicas, retired, store }: Picture): string[] {
+  return allowedMeasurementsNotAmong([...machines, ...replicas, ...retired], store?.parts);
 }
 
 /**
@@ -190,8 +190,8 @@ function* foreignKmsFindings(picture: Picture): Iterable<Finding> {
 }
 
 /** True if the policy's current root is later than every root that the fleet's folder has verified. */
-export function isFolderBehindPolicy({ files, roots }: Picture): boolean {
-  return roots.length > 0 && files.some(({ parts }) => (parts.general?.currentRootEpoch ?? 0) >= roots.length);
+export function isFolderBehindPolicy({ store, roots }: Picture): boolean {
+  return roots.length > 0 && (store?.parts.general?.currentRootEpoch ?? 0) >= roots.length;
 }
 
 const OLD_FOLDER_NOTE =
@@ -211,15 +211,13 @@ const oldCopyAdvice = (command: string): string =>
 
 /** The revocations that the fleet's folder remembers, and that the policy lacks. */
 export function lostRevocations(picture: Picture): Finding[] {
-  return picture.files.flatMap((file) => [
-    ...retiredKmsFindings(picture, file),
-    ...leakedVersionFindings(picture, file),
-  ]);
+  const { store } = picture;
+  return store === null ? [] : [...retiredKmsFindings(picture, store), ...leakedVersionFindings(picture, store)];
 }
 
 /** Reports each measurement that the policy still allows, and that only a retired machine has. */
-function* retiredKmsFindings({ machines, replicas, retired }: Picture, { path, parts }: PolicyFile): Iterable<Finding> {
-  for (const measurement of allowedMeasurementsNotAmong([...machines, ...replicas], [parts])) {
+function* retiredKmsFindings({ machines, replicas, retired }: Picture, { path, parts }: Store): Iterable<Finding> {
+  for (const measurement of allowedMeasurementsNotAmong([...machines, ...replicas], parts)) {
     const machine = retired.find((one) => measurementsOf(one).includes(measurement));
     if (machine === undefined) continue;
     const command = `dstack policy revoke-kms --measurement ${measurement} --policy ${shellWord(path)}`;
@@ -229,7 +227,7 @@ function* retiredKmsFindings({ machines, replicas, retired }: Picture, { path, p
 }
 
 /** Reports each version that the policy allows, although it was revoked after the leak of a root. */
-function* leakedVersionFindings({ leakedVersions }: Picture, { path, parts }: PolicyFile): Iterable<Finding> {
+function* leakedVersionFindings({ leakedVersions }: Picture, { path, parts }: Store): Iterable<Finding> {
   const leaked = new Set(leakedVersions);
   for (const { appId, hash } of versionsIn(parts)) {
     if (!leaked.has(hash)) continue;

@@ -58,7 +58,7 @@ function lineOf([first, ...others]: readonly Finding[]): string {
 }
 
 /** A backup has every edit up to its time, while this folder knows of only some. So a newer backup comes first. */
-function repairLines({ newerCopy, files: [file] }: Picture, edits: readonly LostEdit[]): string[] {
+function repairLines({ newerCopy, store: file }: Picture, edits: readonly LostEdit[]): string[] {
   if (file?.isDatabase === false && newerCopy !== null && newerCopy.revision.number > file.revision.number)
     return [
       `  If nobody has the newest policy, start from this copy of revision ${newerCopy.revision.number}, which is newer than your file:`,
@@ -67,7 +67,7 @@ function repairLines({ newerCopy, files: [file] }: Picture, edits: readonly Lost
     ];
   if (edits.length === 0) return [];
   return [
-    '  If nobody has a newer policy, repeat all edits below before you renumber or send the policy. More may be lost, such as allowed and revoked versions.',
+    '  If nobody has a newer policy, repeat all edits below before you renumber the policy. More may be lost, such as allowed and revoked versions.',
     ...editLines(edits),
   ];
 }

@@ -11,13 +11,11 @@ import { shellWord } from '../../shell-word.js';
 import { policyDraft } from '../../shared/fleet-folder/paths.js';
 import { editLines, lostEdits, replaceFileCommand } from '../policy/lost-edits.js';
 import type { NewerCopy } from '../policy/newer-copy.js';
-import type { Picture, PolicyFile } from '../state/picture.js';
+import type { Picture, Store } from '../state/picture.js';
 import { laterEditSteps } from './later-edits.js';
 import { highestOf, type Loss } from './lost-revisions.js';
-import { ABOUT_SEND_POLICY } from './policy-in-force.js';
 import { lostRevocations } from './policy.js';
 
-const SEND = `If the policy service reads a copy of this file, send the file with send-policy. ${ABOUT_SEND_POLICY}.`;
 const NO_COPY =
   'No backup in this folder has a revision that the policy lacks. If a colleague has one, copy it into backups/, and run `dstack fleet status` again.';
 const BETWEEN_RESTORES =
@@ -25,23 +23,21 @@ const BETWEEN_RESTORES =
 const command = (text: string): string => `    ${text}`;
 
 export function repairSteps(picture: Picture, loss: Loss): string[] {
-  const { files, newerCopy } = picture;
-  const [file] = files;
+  const { store: file, newerCopy } = picture;
   const all = [...loss.revisions, ...loss.remembered];
   const last = all.find(({ number }) => number === MAX_REVISION);
   if (last !== undefined)
     return [`No revision can follow that one. Put it back, or follow ${HIGHEST_GUIDE} with ${writeRevision(last)}.`];
-  if (file !== undefined && isEditedByHand(file, all))
+  if (file !== null && isEditedByHand(file, all))
     return [
       `${file.path} was edited by hand, and still has that number. Give it the next one:`,
       command(renumberCommand(file.revision.number, shellWord(file.path))),
-      SEND,
     ];
   const steps = newerCopy === null ? stepsWithoutCopy(picture, all) : stepsFrom(newerCopy, picture, all);
   return [...steps, `See ${RECOVERY_GUIDE}.`];
 }
 
-function isEditedByHand({ isDatabase, revision, isMadeFrom }: PolicyFile, all: readonly Revision[]): boolean {
+function isEditedByHand({ isDatabase, revision, isMadeFrom }: Store, all: readonly Revision[]): boolean {
   const highest = all.filter(({ number }) => number === highestOf(all));
   return (
     !isDatabase &&
@@ -50,10 +46,9 @@ function isEditedByHand({ isDatabase, revision, isMadeFrom }: PolicyFile, all: r
 }
 
 function stepsWithoutCopy(picture: Picture, all: readonly Revision[]): string[] {
-  const { fleet, files, isDatabaseEmpty } = picture;
-  const [file, lost] = [files[0], highestOf(all)];
-  const place = file?.path ?? fleet.policyFiles[0];
-  const word = place === undefined ? '<policy>' : shellWord(place);
+  const { fleet, store: file, isDatabaseEmpty } = picture;
+  const [place, lost] = [fleet.policy, highestOf(all)];
+  const word = place === null ? '<policy>' : shellWord(place);
   if (isDatabaseEmpty)
     return [
       `The database has no policy. ${NO_COPY}`,
@@ -61,24 +56,22 @@ function stepsWithoutCopy(picture: Picture, all: readonly Revision[]): string[] 
       command(`dstack policy import <that file> --policy ${word}`),
     ];
   const repeated = repeatSteps(picture, lost, place ?? 'the policy');
-  if (file !== undefined && all.every((one) => file.follows(one)))
+  if (file !== null && all.every((one) => file.follows(one)))
     return [
       `${file.path} has revision ${file.revision.number}, and needs no other number. But that does not prove that it has the lost edits.`,
       ...repeated,
-      SEND,
     ];
   return [
     NO_COPY,
     ...repeated,
     'Only then run this. It undoes every lost revocation that you have not repeated:',
     command(renumberCommand(lost, word)),
-    ...(file?.isDatabase === false ? [SEND] : []),
   ];
 }
 
 /** Asks for the edits that no copy has. The folder knows only some of them. */
 function repeatSteps(picture: Picture, lost: number, place: string): string[] {
-  const isFile = picture.files[0]?.isDatabase === false;
+  const isFile = picture.store?.isDatabase === false;
   const further = isFile ? "The policy service's file may have some of them." : BETWEEN_RESTORES;
   return [
     `Repeat in ${place} every edit up to revision ${lost} that it lacks, revocations above all. ${further} Ask your editors, since no audit log shows what was revoked.`,
@@ -97,28 +90,27 @@ function unseenRevocations(draft: string | null): string[] {
 
 /** All edits are made in a draft, so that no revocation is undone even for a moment. */
 function stepsFrom(copy: NewerCopy, picture: Picture, all: readonly Revision[]): string[] {
-  const { fleet, files } = picture;
-  const [file] = files;
+  const { fleet, store: file } = picture;
   const draft = policyDraft(fleet);
   const isInPolicy = (one: Revision): boolean =>
-    file !== undefined && (file.isDatabase ? file.follows(one) : file.isMadeFrom(one));
+    file !== null && (file.isDatabase ? file.follows(one) : file.isMadeFrom(one));
   const nowhere = all.filter((one) => !copy.follows(one) && !isInPolicy(one));
-  const drafted = { ...picture, files: files.map((one) => ({ ...one, path: draft, parts: copy.parts })) };
+  const drafted = { ...picture, store: file && { ...file, path: draft, parts: copy.parts } };
   const repeated = nowhere.length === 0 ? [] : repeatSteps(drafted, highestOf(nowhere), draft);
   const edits = [...laterEditSteps(copy, picture, draft, repeated), ...repeated];
 
-  const place = String(file?.path ?? fleet.policyFiles[0]);
+  const place = String(fleet.policy);
   const isFile = file?.isDatabase === false;
   // A reader of the file may have seen the file's own revision. An import gives up all up to the number of its file.
   const unfollowed = isFile
     ? [...all, file.revision].filter((one) => !copy.follows(one))
-    : nowhere.filter(({ number }) => file === undefined || number > copy.revision.number);
+    : nowhere.filter(({ number }) => file === null || number > copy.revision.number);
   const givingUp = (where: string): string[] =>
     unfollowed.length === 0 ? [] : [command(renumberCommand(highestOf(unfollowed), shellWord(where)))];
   const needsDraft = edits.length > 0 || (isFile && unfollowed.length > 0);
   const source = needsDraft ? draft : copy.path;
-  const replace = file === undefined ? '' : ` --replace ${file.revision.number}`;
-  const asOwner = file === undefined ? ', with the login that made the first import (policy_owner) in the URL' : '';
+  const replace = file === null ? '' : ` --replace ${file.revision.number}`;
+  const asOwner = file === null ? ', with the login that made the first import (policy_owner) in the URL' : '';
   const consequence = nowhere.length === 0 ? '' : '. That undoes every lost revocation that you have not repeated';
   const other = highestOf(nowhere) > copy.revision.number ? '' : 'the other ';
   return [
@@ -128,7 +120,7 @@ function stepsFrom(copy: NewerCopy, picture: Picture, all: readonly Revision[]):
     ...unseenRevocations(needsDraft ? draft : null),
     `${needsDraft ? 'Only then put the draft' : 'Put it'} in force${asOwner}${consequence}:`,
     ...(isFile
-      ? [...givingUp(draft), command(replaceFileCommand(place, source)), SEND]
+      ? [...givingUp(draft), command(replaceFileCommand(place, source))]
       : [
           command(`dstack policy import ${shellWord(source)}${replace} --policy ${shellWord(place)}`),
           ...givingUp(place),

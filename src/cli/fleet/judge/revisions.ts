@@ -3,10 +3,10 @@
 import { renumberCommand, type Revision } from '../../../kms/authorization/revision.js';
 import { shellWord } from '../../shell-word.js';
 import { type Finding, finding } from '../finding.js';
-import type { Picture, PolicyFile } from '../state/picture.js';
+import type { Picture, Store } from '../state/picture.js';
 import { namesOf, serves, type Serving } from '../state/replicas.js';
 import { highestOf, type Loss, lossOf, ownRevision } from './lost-revisions.js';
-import { ABOUT_SEND_POLICY } from './policy-in-force.js';
+import { servingAdvice } from './policy-in-force.js';
 import { repairSteps } from './repair-steps.js';
 
 const KEEP_RUNNING = 'Do not restart the policy service, which would forget that revision.';
@@ -16,7 +16,7 @@ export function* revisionFindings(picture: Picture): Iterable<Finding> {
   const loss = lossOf(picture);
   if (loss === null) return;
   const { witnesses, revisions, remembered } = loss;
-  const [file] = picture.files;
+  const file = picture.store;
   const highest = highestOf(revisions);
   const isLost = ({ number, hash }: Revision): boolean =>
     revisions.some((one) => one.number === number && one.hash === hash);
@@ -27,12 +27,12 @@ export function* revisionFindings(picture: Picture): Iterable<Finding> {
   const outage = witnesses.length > 0 ? `, so no key comes from ${namesOf(witnesses)}` : '';
   const isHighestOfService = highest > highestOf(serving.flatMap(ownRevision)) && highest === highestOf(remembered);
   const ofService = `the policy service lacks revision ${highest}, which has been in force`;
-  if (file !== undefined && hasEveryEdit(file, loss)) yield serviceBehindFinding(file, `${ofService}${outage}.`);
+  if (file !== null && hasEveryEdit(file, loss)) yield serviceBehindFinding(file, `${ofService}${outage}.`);
   else {
     const cause = isHighestOfService
       ? [`the policy lacks revision ${highest}, which the policy service has read${outage}.`, KEEP_RUNNING]
       : [`${ofService}${outage}.`];
-    const place = file?.path ?? picture.fleet.policyFiles[0];
+    const place = picture.fleet.policy ?? undefined;
     const command = renumberCommand(highestOf([...revisions, ...remembered]), place && shellWord(place));
     yield finding('REVISION_LOST', file?.path ?? '', [...cause, ...repairSteps(picture, loss)], command);
   }
@@ -46,7 +46,7 @@ export function* revisionFindings(picture: Picture): Iterable<Finding> {
 }
 
 /** True if the workstation's policy certainly has every edit of the lost revisions. */
-function hasEveryEdit(file: PolicyFile, { revisions }: Loss): boolean {
+function hasEveryEdit(file: Store, { revisions }: Loss): boolean {
   if (!revisions.every((revision) => file.follows(revision))) return false;
   // A file's history may have gaps, so a higher number alone may come from edits of an older copy.
   const highest = highestOf(revisions);
@@ -58,9 +58,9 @@ function hasEveryEdit(file: PolicyFile, { revisions }: Loss): boolean {
 }
 
 /** The workstation's policy has the lost revision, so the policy service only needs to get it. */
-function serviceBehindFinding({ path, isDatabase, revision }: PolicyFile, cause: string): Finding {
+function serviceBehindFinding({ path, isDatabase, revision }: Store, cause: string): Finding {
   const advice = isDatabase
     ? `${path} has that revision, so make every process of the policy service read that database.`
-    : `${path} has revision ${revision.number}: send it with send-policy. Copy no entry from the service's older file. send-policy checks the service's file for you, and stops if that file may have edits that ${path} lacks. ${ABOUT_SEND_POLICY}.`;
+    : `${path} has revision ${revision.number}. ${servingAdvice(path)} Copy no entry from the service's older file, but repeat in ${path} every revocation that was made in that file since it went back.`;
   return finding('POLICY_BEHIND', path, [cause, advice]);
 }

@@ -10,14 +10,14 @@ import { healthFindings } from './health.js';
  * holds as registered. After a leak, the machines that leave do not count, since the thief may control them.
  */
 export function requiredRootEpoch(picture: Picture): number {
-  const { replicas, leaving, leak, files, newestServed } = picture;
+  const { replicas, leaving, leak, store, newestServed } = picture;
   const serving = [...replicas, ...(leak === null ? leaving : [])].filter(serves);
-  const registered = files.map(({ parts }) => (parts.general?.rootEpochs.length ?? 0) - 1);
+  const registered = (store?.parts.general?.rootEpochs.length ?? 0) - 1;
   // After a rollback, the policy may have withdrawn a root that was served. The replicas of that time still hold it,
   // and the others need not. So the newest served root is demanded only if no replica holds it, which shows that they
   // are old copies or have lost it.
   const isServedRootHeld = serving.some((one) => holdsRootEpoch(picture, one, newestServed));
-  return Math.max(0, ...serving.map(newestHeldRootEpoch), ...registered, isServedRootHeld ? 0 : newestServed);
+  return Math.max(0, ...serving.map(newestHeldRootEpoch), registered, isServedRootHeld ? 0 : newestServed);
 }
 
 /**
@@ -55,9 +55,9 @@ export function* rootFindings(picture: Picture): Iterable<Finding> {
  * Reports each leak, of the root or of an application, whose steps are not finished, with the command that continues
  * them.
  */
-function* openLeakFindings({ files, leak, appLeaks, roots, newestServed }: Picture): Iterable<Finding> {
+function* openLeakFindings({ store, leak, appLeaks, roots, newestServed }: Picture): Iterable<Finding> {
   if (leak !== null) {
-    const lastOption = files.length > 0 ? ' --revoke' : ' --activate';
+    const lastOption = store !== null ? ' --revoke' : ' --activate';
     const isRootReplaced = !isReplacingRoot(leak);
     const command = `dstack fleet rotate --leaked${isRootReplaced ? lastOption : ''}`;
     const next = isRootReplaced ? 'When all data is out of the old guests, run' : 'Run';
@@ -82,12 +82,12 @@ function* openLeakFindings({ files, leak, appLeaks, roots, newestServed }: Pictu
  * policy has as its current one, or that a replica serves.
  */
 function wantedRoots(picture: Picture): WantedRoots {
-  const { replicas, leaving, files } = picture;
-  const inPolicies = files.map(({ parts }) => parts.general?.currentRootEpoch ?? 0);
+  const { replicas, leaving, store } = picture;
+  const inPolicy = store === null ? [] : [store.parts.general?.currentRootEpoch ?? 0];
   const served = replicas.filter(serves).map(({ rootEpoch }) => rootEpoch);
   const newest = requiredRootEpoch(picture);
   const hasSource = [...replicas, ...leaving].filter(serves).some((one) => holdsRootEpoch(picture, one, newest));
-  return { current: Math.max(...inPolicies, ...served), newest, hasSource };
+  return { current: Math.max(...inPolicy, ...served), newest, hasSource };
 }
 
 /** Returns the worst fault of a replica's roots, or null if it has none. */

@@ -121,7 +121,7 @@ export function askForActivation(fleet: FleetFile, epoch: number, root: Root): P
 
 /** Tells the operator how to recover when the new root was activated, and no machine has it any more. */
 export function reportLostRoot(fleet: FleetFile, epoch: number): PersonMustAct {
-  const copy = fleet.policyFiles.length > 0 ? `, which is ${policyBeforeActivationFile(fleet)}` : '';
+  const copy = fleet.policy !== null ? `, which is ${policyBeforeActivationFile(fleet)}` : '';
   return new PersonMustAct(
     finding('NEW_ROOT_LOST', '', [
       `No new machine that was asked serves root epoch ${epoch}. If one that you have left out has that root, start it, and repeat this command without leaving it out. If a backup has that root, have its holders restore it to a new machine with \`dstack kms restore\`: see docs/guides/disaster-recovery.md.`,
@@ -162,7 +162,7 @@ export function askToMoveApplications(
   stillAllowed: readonly AllowedVersion[],
   onLeakedRoot: readonly Finding[],
 ): PersonMustAct {
-  const command = `${AFTER_LEAK} ${fleet.policyFiles.length > 0 ? '--revoke' : '--activate'}`;
+  const command = `${AFTER_LEAK} ${fleet.policy !== null ? '--revoke' : '--activate'}`;
   const lines = [
     ...new Set(stillAllowed.map(({ appId, hash }) => `Version ${hash} of ${appId} had the leaked keys.`)),
     `When all data is out of the old guests, run \`${command}\`.`,
@@ -179,7 +179,7 @@ export function askToMoveApplications(
  * read the policy, and no audit records were missing.
  */
 export function closingWords(fleet: FleetFile): string[] {
-  if (fleet.policyFiles.length === 0)
+  if (fleet.policy === null)
     return ['The steps are finished. You have vouched for the revocations, which this command cannot check.'];
   if (recordsOf(fleet).uncheckedLeaks.length > 0)
     return ['The known versions are revoked, but audit records were missing: run `dstack fleet status`.'];

@@ -123,7 +123,7 @@ async function trySaveOldLogs(run: Run): Promise<Set<string>> {
  */
 async function noteVersionsInLogs(run: Run, newRootEpoch: number): Promise<void> {
   const { fleet, say } = run;
-  const past = await readPast(fleet.policyFiles);
+  const past = await readPast(fleet.policy);
   const allowed = await allowedComposeHashes(fleet);
   const revoked = versionsBeforeRoot(past, newRootEpoch).filter((hash) => !allowed.includes(hash));
   const served = await savedVersions(fleet, ({ oldestRootEpoch }) => oldestRootEpoch < newRootEpoch);

@@ -19,8 +19,8 @@ export interface AppPast {
   readonly used: number;
   /** The highest app epoch that has been in force. */
   readonly highest: number;
-  /** Whether a policy file has allowed a version under the new app epoch. */
-  readonly policy: 'no file' | 'has allowed a version' | 'has allowed none';
+  /** Whether the policy has allowed a version under the new app epoch. */
+  readonly policy: 'has allowed a version' | 'has allowed none';
   /** Why the logs may not show that the new app epoch has been served; null if they would. */
   readonly gap: string | null;
 }
@@ -43,8 +43,6 @@ export function whyMayHaveLeaked(
   // version could get its keys since.
   if (states.every(({ epoch }) => epoch < highestInForce))
     return `app epoch ${highestInForce} has been in force before`;
-  if (policy === 'no file' && states.some((one) => one.epoch === to && !hasLeakRecord(one, to)))
-    return `app epoch ${to} is in force without a record of this leak, so the earlier versions may have fetched the keys of that epoch`;
   if (policy === 'has allowed a version')
     return `the policy has allowed a version under app epoch ${to}, so the keys of that epoch may have been fetched already`;
   return gapInLogs === null ? null : `${gapInLogs}, so it is not known whether app epoch ${to} has been served`;

@@ -81,7 +81,7 @@ async function preparePolicy(run: Run, epoch: number, firstRoot: Root | undefine
  * empty.
  */
 async function oldMachinesShowing(run: Run, epoch: number, rootState: string): Promise<string[]> {
-  if (run.fleet.policyFiles.length > 0) return [];
+  if (run.fleet.policy !== null) return [];
   const old = (await lookAt(run, 'leaving')).filter(answersOnAdminPort);
   return old.filter(({ port }) => port.roots[epoch]?.state === rootState).map(({ name }) => name);
 }

@@ -15,13 +15,10 @@ import { unsavedBefore } from '../logs/unsaved-logs.js';
 
 /** Adds to a picture what the saved logs and the history of a database show about earlier leaks. */
 export async function withPastLeaks(run: Run, picture: Picture): Promise<Picture> {
-  const {
-    fleet,
-    files: [file],
-  } = picture;
-  const hasHadLeak = picture.firstSafeEpoch > 0 || (file !== undefined && recordsInPolicy(file.parts).length > 0);
+  const { fleet, store: file } = picture;
+  const hasHadLeak = picture.firstSafeEpoch > 0 || (file !== null && recordsInPolicy(file.parts).length > 0);
   // A long history is costly to read, and says nothing new before the first leak.
-  const past = hasHadLeak && file !== undefined ? await readPast(fleet.policyFiles) : null;
+  const past = hasHadLeak && file !== null ? await readPast(fleet.policy) : null;
   const leakedApps = await gatherLeakedApps(run, picture, past);
   const needsLogs = (hasHadLeak || leakedApps.length > 0) && past?.isWhole !== true;
   return {
@@ -52,7 +49,7 @@ async function versionsAwaitingLogs(run: Run, picture: Picture, past: PolicyPast
  */
 async function gatherLeakedApps(
   run: Run,
-  { fleet, files: [file], replicas }: Picture,
+  { fleet, store: file, replicas }: Picture,
   past: PolicyPast | null,
 ): Promise<LeakedApp[]> {
   const logsByDisk = await savedFacts(fleet);

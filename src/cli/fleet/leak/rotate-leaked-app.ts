@@ -24,11 +24,11 @@ import { everyReplica, whatWasNotChecked } from '../state/demand.js';
 import { BACKUP, finding } from '../finding.js';
 import { hasDatabase } from '../../shared/fleet-file/fleet-file.js';
 import { readMachines } from '../folder/machines.js';
-import { appLeakFile, logFolder } from '../../shared/fleet-folder/paths.js';
+import { logFolder } from '../../shared/fleet-folder/paths.js';
 import { recordsOf, saveAppLeak, saveUncheckedLeak } from '../../shared/fleet-folder/records.js';
 import { type AppPast, type AppState, hasLeakRecord, whyMayHaveLeaked } from './leak-number.js';
 import { noteIncompleteLogs } from './open-leak.js';
-import { changePolicy, isOnChain, policiesOf } from '../policy/policy-steps.js';
+import { changePolicy, isOnChain, policyOf } from '../policy/policy-steps.js';
 import { refused, type Run, warn } from '../run.js';
 import { saveAllLogs, savedVersions, warnOfMissingRecords } from '../logs/saved-logs.js';
 
@@ -83,7 +83,7 @@ export async function rotateLeakedApp(
 
 /** @throws CommandError REFUSED if a leak record of this application would not help, or cannot be made */
 async function demandLeakRecordable({ fleet }: Run, appId: string): Promise<void> {
-  if ((await policiesOf(fleet)).some(({ general }) => general?.gatewayAppId.toLowerCase().endsWith(appId)))
+  if ((await policyOf(fleet))?.general?.gatewayAppId.toLowerCase().endsWith(appId))
     throw refused(
       'this is the gateway, whose old certificate guests would still accept: run `dstack fleet rotate --leaked` without --app',
     );
@@ -101,7 +101,7 @@ async function demandLeakRecordable({ fleet }: Run, appId: string): Promise<void
 async function gatherPast({ run, appId, replicas, current }: App): Promise<Past> {
   const { fleet } = run;
   const open = recordsOf(fleet).appLeaks.find((leak) => leak.appId === appId)?.appEpoch;
-  const policyPast = await readPast(fleet.policyFiles);
+  const policyPast = await readPast(fleet.policy);
   const history = pastOfApp(policyPast, appId);
   const isHistoryWhole = policyPast?.isWhole === true;
   const withGap = await saveAllLogs(run, replicas);
@@ -165,10 +165,6 @@ async function demandUnusedAppEpoch(app: App, past: Past, to: number | undefined
   await noteLeakStepsEndedIfRecorded(app, past);
   const text = [`${reason}: for a new leak, give --to ${next}.`];
   if (to === current && before.every((state) => hasLeakRecord(state, to))) text.push(FINISH);
-  if (policy === 'no file' && before.every(({ lastLeaked }) => lastLeaked < 0))
-    text.push(
-      `If your policy service cannot hold a leak record, as upstream's cannot, revoke every version there, delete ${appLeakFile(app.run.fleet, appId)} if it exists, and run \`dstack fleet rotate --app ${appId} --to ${next}\`. Then take the four steps of "One application" in docs/guides/after-a-leak.md.`,
-    );
   throw refusalWithNextCommand('REFUSED', appId, nextOptions, ...text);
 }
 
@@ -199,14 +195,13 @@ function whyLogsMayMissEpoch(
 }
 
 /**
- * Finds out whether a policy file has already allowed a version under app epoch `to`. It tries to record the leak in
- * copies of the policies in memory, since that edit is refused in that case.
+ * Finds out whether the policy has already allowed a version under app epoch `to`. It tries to record the leak in
+ * a copy of the policy in memory, since that edit is refused in that case.
  */
 async function whatPolicyAllowedUnder({ run, appId }: App, to: number): Promise<AppPast['policy']> {
-  const policies = await Promise.all(run.fleet.policyFiles.map(loadPolicy));
-  if (policies.length === 0) return 'no file';
+  const policy = await loadPolicy(String(run.fleet.policy));
   try {
-    for (const policy of policies) markLeaked(policy, appId, to);
+    markLeaked(policy, appId, to);
     return 'has allowed none';
   } catch (error) {
     if (error instanceof CommandError) return 'has allowed a version';
@@ -229,11 +224,6 @@ function noteLeakStepsEnded({ run, appId }: App): Promise<void> {
   return saveAppLeak(run.fleet, appId, null);
 }
 
-/** Names the served versions for a person who edits the policy by hand. Returns "" if the commands edit it. */
-function versionsToTell({ run }: App, { served }: Past): string {
-  return run.fleet.policyFiles.length === 0 && served.length > 0 ? ` (the logs show ${served.join(', ')})` : '';
-}
-
 /**
  * Changes the policy so that it records the leak, blocks every version so far, and has app epoch `to`. It waits until
  * every replica shows that.
@@ -243,7 +233,7 @@ function recordLeak(app: App, past: Past, to: number): Promise<void> {
   return changePolicy(run, {
     code: 'MARK_APP_LEAK',
     subject: appId,
-    order: `record the leak, block every version so far${versionsToTell(app, past)}, and set the app epoch of ${appId} to ${to}`,
+    order: `record the leak, block every version so far, and set the app epoch of ${appId} to ${to}`,
     onChain: appEpochOnChain(appId, to),
     edit: (policy) => markLeaked(policy, appId, to, past.served),
     behind: async () => {
@@ -279,9 +269,7 @@ async function remainingSteps(app: App, past: Past): Promise<string[]> {
     `Running instances keep the leaked keys. ${LOSE_MUTUAL_TLS}`,
     "Copy the application's data out while it runs. Allow a new version, replace and seal its secrets, and deploy it on a fresh disk.",
     'For these steps, see "One application" in docs/guides/after-a-leak.md.',
-    app.run.fleet.policyFiles.length > 0
-      ? `Never allow an earlier version again. Only the versions in the policy${hasDatabase(app.run.fleet) ? ', in its history' : ''} or in a saved audit log are blocked.`
-      : `Never allow an earlier version again. The replicas block only the versions to which they have given keys. This command did not read your policy, so check that the policy refuses all earlier versions${versionsToTell(app, past)}.`,
+    `Never allow an earlier version again. Only the versions in the policy${hasDatabase(app.run.fleet) ? ', in its history' : ''} or in a saved audit log are blocked.`,
     ...past.unread.map(
       (name) =>
         `This command did not get the whole audit log of ${name}, so a version that only ${name} has served might not be blocked. Follow the warning about ${name} before you allow a new version.`,

@@ -48,9 +48,8 @@ import {
   allowedVersions,
   changePolicy,
   demandReadablePart,
-  policiesOf,
+  policyOf,
   policyCopy,
-  sendingAdvice,
 } from '../policy/policy-steps.js';
 import { isInFleetFile, listedNamesByMeasurement, type Replica, serves } from '../state/replicas.js';
 import { refused, type Run } from '../run.js';
@@ -87,7 +86,7 @@ export async function rotateAfterLeak(run: Run, activate: boolean): Promise<read
  * steps. If they have ended already, it only revokes the versions of earlier leaks again.
  */
 export async function revokeAfterLeak(run: Run): Promise<readonly string[]> {
-  if (run.fleet.policyFiles.length === 0)
+  if (run.fleet.policy === null)
     throw refused(
       'nothing was revoked.',
       UNREAD_POLICY,
@@ -112,7 +111,7 @@ export async function revokeAfterLeak(run: Run): Promise<readonly string[]> {
 
 /** Revokes these versions, and those of earlier leaks. */
 async function revokeVersions(run: Run, versions: readonly string[]): Promise<void> {
-  const past = await readPast(run.fleet.policyFiles);
+  const past = await readPast(run.fleet.policy);
   const all = [...recordsOf(run.fleet).leakedVersions, ...(past?.leakedVersions ?? []), ...versions];
   return changePolicy(run, {
     code: 'REVOKE_VERSIONS',
@@ -142,7 +141,7 @@ async function confirmFinished(run: Run): Promise<readonly string[]> {
   if (leakedPinFindings.length > 0) throw new PersonMustAct(...leakedPinFindings);
   demandOwnRevocations(run, ['The leaked root is replaced.']);
   return [
-    run.fleet.policyFiles.length > 0
+    run.fleet.policy !== null
       ? 'The steps after the last leak are finished.'
       : 'The leaked root is replaced. You have vouched for the revocations, which this command cannot check.',
     ...whatWasNotChecked(picture),
@@ -180,20 +179,20 @@ async function recordLeak(run: Run): Promise<Leak> {
   return leak;
 }
 
-/** Checks that the current root of every policy is the newest one that a replica was seen to serve. */
+/** Checks that the current root of the policy is the newest one that a replica was seen to serve. */
 async function demandPolicyAt(fleet: FleetFile, servedEpoch: number): Promise<void> {
   const heading = 'the leak is not recorded yet: the policy has a mistake. Correct it, and repeat this command:';
   await demandReadablePart(fleet, 'general', heading);
-  const policyEpochs = (await policiesOf(fleet)).map(({ general }) => general?.currentRootEpoch ?? -1);
-  const highest = Math.max(...policyEpochs);
-  if (highest > servedEpoch)
+  const general = (await policyOf(fleet))?.general;
+  if (!general) return;
+  const current = general.currentRootEpoch;
+  if (current > servedEpoch)
     throw refused(
-      `the leak is not recorded yet: the policy names root epoch ${highest} as the current one, but no replica was seen to serve it. Put that policy in force, wait until an old replica serves root epoch ${highest}, and repeat this command.`,
-      ...sendingAdvice(fleet),
+      `the leak is not recorded yet: the policy names root epoch ${current} as the current one, but no replica was seen to serve it. Put that policy in force, wait until an old replica serves root epoch ${current}, and repeat this command.`,
       'If a colleague has rotated the root, this folder is an old copy: take the steps after the leak in theirs.',
       'If that policy is in force already, start every old replica. If none serves that root even then, see "No replica has the newest root" in docs/guides/disaster-recovery.md.',
     );
-  if (policyEpochs.some((epoch) => epoch !== servedEpoch))
+  if (current !== servedEpoch)
     throw refused(
       `the leak is not recorded yet: root epoch ${servedEpoch} is the newest that was served, but the policy does not name it as the current root epoch. If the policy is an old copy, put the newest one back, and repeat this command.`,
       `If you went back to an earlier root on purpose, root epoch ${servedEpoch} must become current again, since the new root follows it. Register it again if you have withdrawn it, run \`dstack policy activate-root --root-epoch ${servedEpoch} ${policyOptions(fleet)}\`, and repeat this command.`,
@@ -239,7 +238,7 @@ async function prepareRoot(run: Run, leak: Leak): Promise<{ root: Root; isActive
   if (isActive && !picture.replicas.some(serves)) throw reportLostRoot(fleet, rootEpoch);
   // Until the new root exists, every version so far pins the leaked one. A version that is allowed later may pin either.
   if (!isMade) {
-    const earlier = versionsBeforeRoot(await readPast(fleet.policyFiles), rootEpoch);
+    const earlier = versionsBeforeRoot(await readPast(fleet.policy), rootEpoch);
     await addVersionsToLeak(fleet, [...(await allowedComposeHashes(fleet)), ...earlier]);
   }
   const activeRoot = isActive ? trustedRoots(fleet)[rootEpoch] : undefined;
@@ -247,11 +246,11 @@ async function prepareRoot(run: Run, leak: Leak): Promise<{ root: Root; isActive
 }
 
 /**
- * True if a replica has been seen to serve this root epoch or a later one, or if a policy has it as its current one.
+ * True if a replica has been seen to serve this root epoch or a later one, or if the policy has it as its current one.
  */
 async function isActivated(fleet: FleetFile, epoch: number): Promise<boolean> {
   if (newestServed(fleet) >= epoch) return true;
-  return (await policiesOf(fleet)).some(({ general }) => general?.currentRootEpoch === epoch);
+  return (await policyOf(fleet))?.general?.currentRootEpoch === epoch;
 }
 
 /**
@@ -297,7 +296,7 @@ async function finishLeakSteps(run: Run, { rootEpoch, versions }: Leak): Promise
  * @throws PersonMustAct
  */
 function demandOwnRevocations({ fleet, withoutPolicy = false }: Run, done: readonly string[]): void {
-  if (fleet.policyFiles.length > 0 || withoutPolicy) return;
+  if (fleet.policy !== null || withoutPolicy) return;
   const step = `When all of those are revoked, repeat this command with --without ${POLICY}.`;
   throw new PersonMustAct(finding('NOTE', '', done), finding('POLICY_NOT_CHECKED', POLICY, [UNREAD_POLICY, step]));
 }
@@ -307,6 +306,5 @@ async function demandOnlyNewKmss(fleet: FleetFile): Promise<void> {
   if (others.length > 0)
     throw refused(
       `the policy allows KMSs that are not in ${fleet.path}: remove them with \`dstack policy revoke-kms --measurement ${others.join(' --measurement ')} ${policyOptions(fleet)}\`. Repeat this command when that edit is in force.`,
-      ...sendingAdvice(fleet),
     );
 }

@@ -89,21 +89,20 @@ async function mayReuseToken(
   const retiredUsers = readMachines(fleet, 'retired').filter(hasToken);
   const wasNeverUsed = users.length === 0 && retiredUsers.length === 0;
   if (wasNeverUsed) return generation === 1;
-  const policies = await Promise.all(fleet.policyFiles.map(loadPolicy));
+  const policy = fleet.policy === null ? null : await loadPolicy(fleet.policy);
   for (const machine of users)
-    if (tokenGenerationOf(machine) === generation && !wasRevoked(machine, policies) && (await isInUse(machine)))
+    if (tokenGenerationOf(machine) === generation && !wasRevoked(machine, policy) && (await isInUse(machine)))
       return true;
   return false;
 }
 
 /**
- * True if the commands have added the machine to the policy, as its file `listed` records, and a policy no longer has
+ * True if the commands have added the machine to the policy, as its file `listed` records, and the policy no longer has
  * any of its measurements.
  */
-function wasRevoked(machine: Machine, policies: readonly PolicyDocument[]): boolean {
-  const allows = (policy: PolicyDocument): boolean =>
-    measurementsOf(machine).some((one) => policy.lists(['kms', 'mrAggregated'], one));
-  return hasMark(machine, 'listed') && !policies.every(allows);
+function wasRevoked(machine: Machine, policy: PolicyDocument | null): boolean {
+  if (policy === null || !hasMark(machine, 'listed')) return false;
+  return !measurementsOf(machine).some((one) => policy.lists(['kms', 'mrAggregated'], one));
 }
 
 /**

@@ -119,7 +119,7 @@ async function explainMissingKeys(
 /** True if the workstation's policy was compared with the replicas', and nothing is wrong with either. */
 async function isPolicyInForce(run: Run): Promise<boolean> {
   const picture = await observe(run);
-  const isCompared = picture.files.length > 0 && replicasShowingPolicy(picture).length > 0;
+  const isCompared = picture.store !== null && replicasShowingPolicy(picture).length > 0;
   return isCompared && about(judge(picture), 'policy in force', 'policy').length === 0;
 }
 

@@ -1,6 +1,5 @@
 // Prepares new machines for their deployment. To describe a machine is to write its files and compute its measurement.
 // An adopted machine was made by hand, and is never described.
-import type { PolicyParts } from '../../../kms/policy/file/policy-format.js';
 import type { PolicyDocument } from '../../policy/document.js';
 import { loadPolicy } from '../../policy/edit.js';
 import { tokenForMachine } from './admin-tokens.js';
@@ -11,11 +10,12 @@ import { hasMark, type Machine, readMachines, readVm, saveVm, setMark, vmFile } 
 import { discardToken, recordsOf } from '../../shared/fleet-folder/records.js';
 import { newestServed, trustedRoots } from '../../shared/fleet-folder/roots.js';
 import { judge } from '../judge/judge.js';
+import { fileDifferences } from '../judge/policy.js';
 import { diskSize } from './machine-files.js';
 import { describeMachine, measurementsOf, outdatedMachines, unpinnedProviderWarning } from './machines.js';
 import { demandNewImage } from './replacement.js';
 import { isReplacingRoot } from '../leak/open-leak.js';
-import { allowKmsStep, changePolicy, instructions, policiesOf } from '../policy/policy-steps.js';
+import { allowKmsStep, changePolicy, instructions, policyOf } from '../policy/policy-steps.js';
 import { observe, type Picture } from '../state/picture.js';
 import { demandPlatformAllowed, firstKmsPlatforms } from './platforms.js';
 import { policyOptions } from '../../shared/fleet-file/policy-places.js';
@@ -58,14 +58,13 @@ async function demandCurrentRootVerified(fleet: FleetFile): Promise<void> {
   const orAdopt = isReplacingRoot(recordsOf(fleet).leak)
     ? ''
     : `, or name that root's verified certificate in root_ca in ${fleet.path}`;
-  for (const { general } of await policiesOf(fleet)) {
-    if (general === null || general.rootEpochs.length === 0) continue;
-    const epoch = general.currentRootEpoch;
-    if (general.rootEpochs[epoch]?.k256Pubkey !== verified[epoch]?.k256_pubkey)
-      throw refused(
-        `root epoch ${epoch} of the policy was not verified here: use the newest copy of this folder${orAdopt}`,
-      );
-  }
+  const general = (await policyOf(fleet))?.general;
+  if (!general || general.rootEpochs.length === 0) return;
+  const epoch = general.currentRootEpoch;
+  if (general.rootEpochs[epoch]?.k256Pubkey !== verified[epoch]?.k256_pubkey)
+    throw refused(
+      `root epoch ${epoch} of the policy was not verified here: use the newest copy of this folder${orAdopt}`,
+    );
 }
 
 async function describeNewMachine(run: Run, entry: ReplicaEntry, batch: Batch): Promise<Machine> {
@@ -156,9 +155,8 @@ export async function addToPolicyOnce(run: Run, machine: Machine): Promise<void>
  */
 async function demandStillAllowed(fleet: FleetFile, machine: Machine): Promise<void> {
   const measurements = measurementsOf(machine);
-  const lacksMachine = ({ kms }: PolicyParts): boolean =>
-    kms !== null && measurements.some((one) => !kms.mrAggregated.includes(one));
-  if ((await policiesOf(fleet)).some(lacksMachine))
+  const kms = (await policyOf(fleet))?.kms;
+  if (kms && measurements.some((one) => !kms.mrAggregated.includes(one)))
     throw refused(
       `the policy no longer allows ${machine.name}. If it was revoked, remove it from ${fleet.path}, or add --without ${machine.name} if that file no longer lists it. If it was retired, this folder is an old copy: use the newest.`,
       `If the policy is an old copy, put the newest back, or run \`dstack policy allow-kms --measurement ${measurements.join(' --measurement ')} ${policyOptions(fleet)}\`.`,
@@ -177,7 +175,7 @@ async function addToPolicy(run: Run, machine: Machine): Promise<void> {
     if (platforms !== null) policy.set(['kms', 'platforms'], platforms);
   };
   // The policy is read before the edit, to tell the operator afterwards what the edit has added besides the machine.
-  const [before] = await Promise.all(fleet.policyFiles.map(loadPolicy));
+  const before = fleet.policy === null ? undefined : await loadPolicy(fleet.policy);
   const addedPlatforms = before === undefined ? null : firstKmsPlatforms(fleet, machine, before);
   await changePolicy(run, { ...step, edit });
   if (before !== undefined && needsFirstRevision(machine, before))
@@ -207,12 +205,12 @@ export async function demandDeployed(run: Run, picture: Picture, replicas = pict
   if (unusable.length > 0) throw new Stopped('REFUSED', unusable);
   const steps = replicas.flatMap((one) => (one.state === 'down' ? deploymentAdvice(picture.fleet, one) : []));
   if (steps.length === 0) return;
-  // A machine gets no keys before the policy in force lists it, so the operator may have to send the policy too.
-  const undelivered = await pollUntil(
-    async () => judge(await observe(run)).filter(({ code }) => code === 'POLICY_UNDELIVERED'),
+  // A machine gets no keys before the policy in force lists it, so the command may wait for that too.
+  const differences = await pollUntil(
+    async () => fileDifferences(await observe(run)),
     (found) => found.length === 0,
   );
-  throw new PersonMustAct(...steps, ...undelivered, finding('NOTE', '', 'Then repeat this command.'));
+  throw new PersonMustAct(...steps, ...differences, finding('NOTE', '', 'Then repeat this command.'));
 }
 
 /** Tells the operator how to bring up a machine that does not answer. */
@@ -221,7 +219,7 @@ export function deploymentAdvice(fleet: FleetFile, machine: NotServing): Finding
   if (machine.isAdopted) return [finding('DOWN', name, `Start ${name} (${why}).`)];
   // If the commands cannot read the policy, they do not know whether it allows the machine yet.
   const unlessRevoked = `If you have revoked ${name} on purpose, skip the steps for it. Take it out of the fleet file, or add --without ${name} if that file no longer lists it.`;
-  const lines = fleet.policyFiles.length === 0 ? [unlessRevoked, ...instructions(fleet, allowKmsStep(machine))] : [];
+  const lines = fleet.policy === null ? [unlessRevoked, ...instructions(fleet, allowKmsStep(machine))] : [];
   lines.push(`Deploy ${name} from ${vmFile(machine)}, or start it if it exists. Nothing answers at ${url}.`);
   const changedKeys = outdatedMachines(fleet).get(name) ?? [];
   if (changedKeys.length > 0)

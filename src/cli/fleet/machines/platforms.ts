@@ -10,7 +10,6 @@ import type { FleetFile } from '../../shared/fleet-file/fleet-file.js';
 import { platformOfShape } from '../../shared/fleet-file/fleet-schema.js';
 import type { Machine } from '../folder/machines.js';
 import { measurementsOf } from './machines.js';
-import { sendingAdvice } from '../policy/policy-steps.js';
 import { refused } from '../run.js';
 
 /**
@@ -28,17 +27,15 @@ export function firstKmsPlatforms(fleet: FleetFile, machine: Machine, policy: Po
 /** @throws CommandError REFUSED if the entry `kms` excludes the platform of a machine that is about to be listed */
 export async function demandPlatformAllowed(fleet: FleetFile, machine: Machine): Promise<void> {
   const entry = fleet.replicas.find(({ name }) => name === machine.name);
-  if (entry === undefined) return;
+  const path = fleet.policy;
+  if (entry === undefined || path === null) return;
   const platform = platformOfShape(entry.shape, fleet.isSimulated);
-  for (const path of fleet.policyFiles) {
-    const { kms } = (await loadPolicy(path)).review().parts;
-    const allowed = kms === null ? null : allowedPlatforms(kms);
-    if (allowed === null || allowed.includes(platform)) continue;
-    const measurements = measurementsOf(machine).map((one) => `--measurement ${one}`);
-    throw refused(
-      `${machine.name} runs on ${platform}, where the policy allows no KMS.`,
-      `To trust that platform with the root keys, run \`dstack policy allow-kms --platform ${platform} ${measurements.join(' ')} --policy ${shellWord(path)}\`. Repeat this command when that edit is in force.`,
-      ...sendingAdvice(fleet),
-    );
-  }
+  const { kms } = (await loadPolicy(path)).review().parts;
+  const allowed = kms === null ? null : allowedPlatforms(kms);
+  if (allowed === null || allowed.includes(platform)) return;
+  const measurements = measurementsOf(machine).map((one) => `--measurement ${one}`);
+  throw refused(
+    `${machine.name} runs on ${platform}, where the policy allows no KMS.`,
+    `To trust that platform with the root keys, run \`dstack policy allow-kms --platform ${platform} ${measurements.join(' ')} --policy ${shellWord(path)}\`. Repeat this command when that edit is in force.`,
+  );
 }

@@ -14,7 +14,7 @@ import { finding, Stopped } from '../finding.js';
 import { logFolders } from '../folder/logs.js';
 import { type Machine, readMachines } from '../folder/machines.js';
 import { trySaveLogOf } from '../logs/saved-logs.js';
-import { policiesOf } from '../policy/policy-steps.js';
+import { policyOf } from '../policy/policy-steps.js';
 import { refused, type Run, warn } from '../run.js';
 import { observe } from '../state/picture.js';
 import { answersOnAdminPort, isInFleetFile } from '../state/replicas.js';
@@ -35,7 +35,7 @@ export async function demandNoLockout(run: Run): Promise<void> {
 
   await saveLogs(run, replaced);
   const apps = await servedApps(logFolders(fleet));
-  const entries = (await policiesOf(fleet))[0]?.apps ?? null;
+  const entries = (await policyOf(fleet))?.apps ?? null;
   const standingOf = entries === null ? UNKNOWN_POLICY : standingIn.bind(null, entries);
   const notices = replaced.some((one) => one.isAdopted || isOfEarlierRelease(one)) ? proofNotices(apps) : [];
   if (notices.length > 0)

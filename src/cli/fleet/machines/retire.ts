@@ -15,7 +15,7 @@ import { noteSavedLog, noteUnsavedLog, saveLogOf } from '../logs/saved-logs.js';
 
 /**
  * Retires each machine that fleet.toml no longer lists. The steps that need a person are collected, so that the person
- * changes or sends the policy once for all machines.
+ * changes the policy once for all machines.
  */
 export async function retireUnlisted(run: Run): Promise<void> {
   const steps: Finding[] = [];
@@ -50,7 +50,7 @@ async function retire(run: Run, machine: Machine): Promise<void> {
     await saveLastLog(run, machine, replica);
     // Without a policy file, the commands cannot make the removal, and a machine that does not serve cannot show
     // whether somebody has made it. So the operator is told how.
-    if (fleet.policyFiles.length === 0 && replica?.state !== 'serving')
+    if (fleet.policy === null && replica?.state !== 'serving')
       for (const line of instructions(fleet, removal)) say(line);
   }
   // An entry that was renamed, or that led to another replica, shares its machine with an entry that stays.

@@ -5,7 +5,7 @@ import { shellWord } from '../../shell-word.js';
 import type { Code, Finding } from '../finding.js';
 import { rootFile } from '../../shared/fleet-folder/paths.js';
 import { measurementsOf } from '../machines/machines.js';
-import type { Picture, PolicyFile } from '../state/picture.js';
+import type { Picture, Store } from '../state/picture.js';
 import { serves } from '../state/replicas.js';
 
 /** Each of these names a revocation that the fleet's folder remembers, and that the policy lacks. */
@@ -21,9 +21,10 @@ export interface LostEdit {
 
 /** The revocations come first. Without the other edits, the replicas would stop serving once the policy is in force. */
 export function lostEdits(picture: Picture, findings: readonly Finding[]): LostEdit[] {
+  const { store } = picture;
   return [
     ...findings.filter(isLostRevocation).map(lostRevocation),
-    ...picture.files.flatMap((file) => [...lostReplicas(picture, file), ...lostRoots(picture, file)]),
+    ...(store === null ? [] : [...lostReplicas(picture, store), ...lostRoots(picture, store)]),
   ];
 }
 
@@ -44,7 +45,7 @@ function lostRevocation({ code, subject, command = '' }: Finding): LostEdit {
 }
 
 /** The measurement of an adopted replica is not verified, so it is never offered for the policy. */
-function* lostReplicas({ replicas }: Picture, { path, parts: { kms } }: PolicyFile): Iterable<LostEdit> {
+function* lostReplicas({ replicas }: Picture, { path, parts: { kms } }: Store): Iterable<LostEdit> {
   for (const replica of replicas.filter(({ isAdopted }) => !isAdopted)) {
     const lacking = measurementsOf(replica).filter((one) => kms?.mrAggregated.includes(one) === false);
     if (lacking.length === 0) continue;
@@ -67,7 +68,7 @@ function verificationOption({ fleet, replicas, roots }: Picture, epoch: number):
   return isListed ? `--config ${shellWord(fleet.path)}` : '--insecure-unverified';
 }
 
-function* lostRoots(picture: Picture, { path, parts: { general } }: PolicyFile): Iterable<LostEdit> {
+function* lostRoots(picture: Picture, { path, parts: { general } }: Store): Iterable<LostEdit> {
   const { fleet, replicas, firstSafeEpoch } = picture;
   const served = Math.max(0, ...replicas.filter(serves).map(({ rootEpoch }) => rootEpoch));
   if (general === null || general.currentRootEpoch >= served) return;

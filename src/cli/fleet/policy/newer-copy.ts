@@ -7,7 +7,7 @@ import type { PolicyDocument } from '../../policy/document.js';
 import { loadPolicyFile } from '../../policy/edit.js';
 import type { UndoneEdits } from '../../policy/later-edits.js';
 import { type FleetFile, hasDatabase } from '../../shared/fleet-file/fleet-file.js';
-import { backupsOf, policyInBackup, sentPolicies } from '../folder/backups.js';
+import { backupsOf, policyInBackup } from '../folder/backups.js';
 
 export interface NewerCopy {
   readonly path: string;
@@ -26,17 +26,14 @@ const NO_EDITS: UndoneEdits = { added: [], removed: [], inDoubt: [], leaks: [] }
 
 /**
  * Of the copies whose revision the policy lacks, the one with the highest. A revision that was given up does not count.
- * @param policy undefined for a database without a table
+ * @param policy null for a database without a table
  */
-export async function newerCopyOf(fleet: FleetFile, policy: Present | undefined): Promise<NewerCopy | null> {
-  const [place] = fleet.policyFiles;
-  if (place === undefined) return null;
-  const paths = [
-    ...(hasDatabase(fleet) ? [] : sentPolicies(place)),
-    ...backupsOf(fleet).flatMap((backup) => policyInBackup(backup, place) ?? []),
-  ];
+export async function newerCopyOf(fleet: FleetFile, policy: Present | null): Promise<NewerCopy | null> {
+  const place = fleet.policy;
+  if (place === null) return null;
+  const paths = backupsOf(fleet).flatMap((backup) => policyInBackup(backup, place) ?? []);
   // A table knows nothing of the file that the fleet had before it.
-  const needsExport = hasDatabase(fleet) && policy !== undefined;
+  const needsExport = hasDatabase(fleet) && policy !== null;
   let newest: { readonly path: string; readonly copy: PolicyDocument } | undefined;
   for (const path of paths) {
     const copy = orNull(DstackError, () => loadPolicyFile(path));
@@ -54,9 +51,9 @@ export async function newerCopyOf(fleet: FleetFile, policy: Present | undefined)
 }
 
 /** A file has no history, so only one that was not edited since the restore gives an answer. */
-async function undoneBy(copy: PolicyDocument, fleet: FleetFile, policy?: Present): Promise<UndoneEdits | null> {
-  if (policy === undefined || isMadeFrom(copy.get([]))(policy.revision)) return NO_EDITS;
+async function undoneBy(copy: PolicyDocument, fleet: FleetFile, policy: Present | null): Promise<UndoneEdits | null> {
+  if (policy === null || isMadeFrom(copy.get([]))(policy.revision)) return NO_EDITS;
   if (!hasDatabase(fleet)) return null;
   const { undoneInDatabase } = await import('../../policy/undone-edits.js');
-  return undoneInDatabase(String(fleet.policyFiles[0]), copy);
+  return undoneInDatabase(String(fleet.policy), copy);
 }

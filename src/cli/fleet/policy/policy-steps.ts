@@ -1,27 +1,21 @@
-// Changes the policy, one step at a time. The commands edit the policy themselves if fleet.toml names its files or its
-// database in `policyFiles`. Otherwise, as on a chain, they tell a person what to change.
+// Changes the policy, one step at a time. The commands edit the policy themselves if fleet.toml names its file or its
+// database. Otherwise, as on a chain, they tell a person what to change.
 import type { PolicyParts } from '../../../kms/policy/file/policy-format.js';
 import { activateRoot, allowKms, registerRoot } from '../../policy/changes.js';
 import type { PolicyDocument } from '../../policy/document.js';
-import { editPolicies, loadPolicy } from '../../policy/edit.js';
+import { editPolicy, loadPolicy } from '../../policy/edit.js';
 import { shellWord } from '../../shell-word.js';
-import { demandPolicyFilesInForce } from '../state/demand.js';
+import { demandPolicyInForce } from '../state/demand.js';
 import { type Code, type Finding, finding, PersonMustAct } from '../finding.js';
 import { type FleetFile, hasDatabase } from '../../shared/fleet-file/fleet-file.js';
 import type { Machine } from '../folder/machines.js';
 import { readNamedFile } from '../../shared/fleet-folder/named-files.js';
 import { rootFile } from '../../shared/fleet-folder/paths.js';
 import type { Root } from '../../shared/fleet-folder/roots.js';
-import { mergeAdvice } from '../judge/policy-in-force.js';
+import { mergeAdvice, servingAdvice } from '../judge/policy-in-force.js';
 import { measurementsOf } from '../machines/machines.js';
-import { notePendingEdit } from './pending-edits.js';
 import { type AllowedVersion, versionsIn } from './policy-versions.js';
 import { pollUntil, refused, type Run } from '../run.js';
-
-const HOW_TO_SEND = '"Change the policy" in docs/guides/policy-service.md shows how to send a policy file.';
-
-/** Says how an edited policy comes into force. A database needs no such step. */
-export const sendingAdvice = (fleet: FleetFile): string[] => (hasDatabase(fleet) ? [] : [HOW_TO_SEND]);
 
 export interface PolicyStep {
   readonly code: Code;
@@ -37,25 +31,23 @@ export interface PolicyStep {
 }
 
 /**
- * Makes a step's change in the policy files, if there are any and they lack it. It then waits until the replicas follow
+ * Makes a step's change in the policy, if fleet.toml names one and that lacks it. It then waits until the replicas follow
  * the change, if the step says how to check that.
- * @throws PersonMustAct if a replica still does not follow it
+ * @throws PersonMustAct if a replica decides by another policy than the file, or still does not follow the change
  */
 export async function changePolicy(run: Run, step: PolicyStep): Promise<void> {
   const { fleet, say } = run;
   const { order: changeInWords, edit, behind: replicasBehind } = step;
-  const { policyFiles } = fleet;
   const isChangedByEdit = (policy: PolicyDocument): boolean => {
     const before = policy.text;
     edit(policy);
     return policy.text !== before;
   };
-  if ((await Promise.all(policyFiles.map(loadPolicy))).some(isChangedByEdit)) {
-    const { warning } = await demandPolicyFilesInForce(run);
+  if (fleet.policy !== null && isChangedByEdit(await loadPolicy(fleet.policy))) {
+    const warning = await demandPolicyInForce(run);
     if (warning !== null) say(warning);
     say(`Changing the policy: ${changeInWords}.`);
-    if (!hasDatabase(fleet)) await notePendingEdit(fleet, edit);
-    await editPolicies(policyFiles, edit);
+    await editPolicy(fleet.policy, edit);
   }
   const namesBehind =
     replicasBehind === undefined ? [] : await pollUntil(replicasBehind, (found) => found.length === 0);
@@ -65,11 +57,10 @@ export async function changePolicy(run: Run, step: PolicyStep): Promise<void> {
 }
 
 /**
- * Returns the finding that tells a person what to do about a change that is not in force: make it, check the service of
- * the database, or send the edited file. A file that could not be compared with the policy in force must first be
- * merged with it.
+ * Returns the finding that tells a person what to do about a change that is not in force: make it, or check the policy
+ * service.
  * @param moreLines further lines of the message
- * @throws Stopped for any other fault of the policy in force, as when the workstation's file is older
+ * @throws what `demandPolicyInForce` throws
  */
 export async function askForPolicyChange(
   run: Run,
@@ -77,19 +68,13 @@ export async function askForPolicyChange(
   ...moreLines: readonly string[]
 ): Promise<Finding> {
   const { fleet } = run;
-  if (fleet.policyFiles.length === 0)
-    return finding(step.code, step.subject, [...instructions(fleet, step), ...moreLines]);
-  const files = fleet.policyFiles.join(' and ');
-  const { isCompared } = await demandPolicyFilesInForce(run);
-  if (hasDatabase(fleet))
-    return finding('POLICY_SILENT', files, [
-      `The database has this change: ${step.order}. Check that the policy service runs, and reads ${files}.`,
-      ...moreLines,
-    ]);
-  const send = `Bring ${files} to the policy service or the replicas with send-policy, and check that the service runs. The change is: ${step.order}. ${HOW_TO_SEND}`;
-  if (isCompared) return finding('POLICY_UNDELIVERED', files, [send, ...moreLines]);
-  const merge = `First fetch the file that is in force, since no replica shows it and ${files} was not compared with it. ${mergeAdvice(files)}`;
-  return finding('POLICY_DIFFERS', files, [merge, send, ...moreLines]);
+  const place = fleet.policy;
+  if (place === null) return finding(step.code, step.subject, [...instructions(fleet, step), ...moreLines]);
+  const isCompared = (await demandPolicyInForce(run)) === null;
+  const check = `The ${hasDatabase(fleet) ? 'database' : 'file'} has this change: ${step.order}. Check that the policy service runs, and reads ${place}.`;
+  if (hasDatabase(fleet) || isCompared) return finding('POLICY_SILENT', place, [check, ...moreLines]);
+  const merge = `If the service reads another file, first fetch that, since no replica shows it and ${place} was not compared with it. ${mergeAdvice(place)}`;
+  return finding('POLICY_DIFFERS', place, [check, merge, servingAdvice(place), ...moreLines]);
 }
 
 export const isOnChain = ({ config }: FleetFile): boolean => config.authApi.type === 'chain';
@@ -154,41 +139,41 @@ export function activationStep(fleet: FleetFile, epoch: number, entries: string)
   };
 }
 
-/** Reads each policy file, or the database. The result is empty if fleet.toml names neither. */
-export async function policiesOf({ policyFiles }: FleetFile): Promise<PolicyParts[]> {
-  return (await Promise.all(policyFiles.map(loadPolicy))).map((policy) => policy.review().parts);
+/** Reads the policy file or the database. The result is null if fleet.toml names neither. */
+export async function policyOf({ policy }: FleetFile): Promise<PolicyParts | null> {
+  return policy === null ? null : (await loadPolicy(policy)).review().parts;
 }
 
 /**
- * Checks that this part of every policy can be read, so that a malformed part is not reported as a wrong value.
+ * Checks that this part of the policy can be read, so that a malformed part is not reported as a wrong value.
  * @param heading the line that precedes the policy's mistakes in the error
  * @throws CommandError REFUSED
  */
 export async function demandReadablePart(fleet: FleetFile, part: 'general' | 'apps', heading: string): Promise<void> {
-  for (const path of fleet.policyFiles) {
-    const { parts, problems } = (await loadPolicy(path)).review();
-    if (parts[part] === null) throw refused(heading, ...problems.map((problem) => `${path}: ${problem}`));
-  }
+  if (fleet.policy === null) return;
+  const { parts, problems } = (await loadPolicy(fleet.policy)).review();
+  if (parts[part] === null) throw refused(heading, ...problems.map((problem) => `${fleet.policy}: ${problem}`));
 }
 
-/** The measurements that the policy files allow for a KMS. */
+/** The measurements that the policy allows for a KMS. */
 export async function allowedKmsMeasurements(fleet: FleetFile): Promise<readonly string[]> {
-  return (await policiesOf(fleet)).flatMap(({ kms }) => [...(kms?.mrAggregated ?? [])]);
+  return (await policyOf(fleet))?.kms?.mrAggregated ?? [];
 }
 
-/** The versions of applications that the policy files allow. */
+/** The versions of applications that the policy allows. */
 export async function allowedVersions(fleet: FleetFile): Promise<AllowedVersion[]> {
-  return (await policiesOf(fleet)).flatMap(versionsIn);
+  const policy = await policyOf(fleet);
+  return policy === null ? [] : versionsIn(policy);
 }
 
 export async function allowedComposeHashes(fleet: FleetFile): Promise<string[]> {
   return [...new Set((await allowedVersions(fleet)).map(({ hash }) => hash))];
 }
 
-/** The text of the first policy file, or an export of the database. Returns null if the commands cannot read the policy. */
+/** The text of the policy file, or an export of the database. Returns null if the commands cannot read the policy. */
 export async function policyCopy(fleet: FleetFile): Promise<string | null> {
-  const [place] = fleet.policyFiles;
-  if (place === undefined) return null;
+  const place = fleet.policy;
+  if (place === null) return null;
   if (!hasDatabase(fleet)) return readNamedFile(place);
   const { exportOf } = await import('../../policy/transfer.js');
   return exportOf(await loadPolicy(place));

@@ -13,7 +13,7 @@ import { trustedRoots } from '../../shared/fleet-folder/roots.js';
 import type { AppState } from '../leak/leak-number.js';
 import { SLOW_CALL_MS } from '../state/main-port.js';
 import type { Picture } from '../state/picture.js';
-import { demandReadablePart, policiesOf } from '../policy/policy-steps.js';
+import { demandReadablePart, policyOf } from '../policy/policy-steps.js';
 import type { Administered } from '../state/replicas.js';
 import { fleetForRotation } from './rotate-root.js';
 import { refused, type Run } from '../run.js';
@@ -29,14 +29,14 @@ export interface App {
 }
 
 /**
- * Checks that every policy file has this application. It passes if the commands cannot read the policy.
+ * Checks that the policy has this application. It passes if the commands cannot read the policy.
  * @throws CommandError REFUSED
  */
 export async function demandAppInPolicy({ fleet }: Run, appId: string): Promise<void> {
   const heading = 'the applications in the policy cannot be read. Correct the policy, and repeat this command:';
   await demandReadablePart(fleet, 'apps', heading);
-  const policies = await policiesOf(fleet);
-  if (policies.some(({ apps }) => apps?.has(appId) !== true)) throw refused(`the policy has no application ${appId}`);
+  const policy = await policyOf(fleet);
+  if (policy !== null && policy.apps?.has(appId) !== true) throw refused(`the policy has no application ${appId}`);
 }
 
 /**
@@ -112,7 +112,7 @@ export async function confirmAppEpoch(app: App, to: number): Promise<Picture> {
   await Promise.all(replicas.map(({ port }) => port.call(Admin.method.checkAppEpoch, request, SLOW_CALL_MS)));
   const picture = await demandWorkingFleet(run);
   // With a policy file, the check above has recorded the app epochs. Without one, that is done here.
-  if (run.fleet.policyFiles.length === 0) await noteAppEpochs(run.fleet, [[appId, { appEpoch: to }]]);
+  if (run.fleet.policy === null) await noteAppEpochs(run.fleet, [[appId, { appEpoch: to }]]);
   return picture;
 }
 
@@ -121,7 +121,7 @@ export async function confirmAppEpoch(app: App, to: number): Promise<Picture> {
  * show which boot flow each guest has used, and only the new boot flow is known to survive new keys.
  */
 export async function strandingRisksOf({ run, appId, replicas }: App): Promise<readonly string[]> {
-  const [policy] = await policiesOf(run.fleet);
+  const policy = await policyOf(run.fleet);
   const { history, unlisted: stillReadingLog } = await gatherApplications(run.fleet, replicas, policy?.apps ?? null);
   if (stillReadingLog.length > 0)
     return [

@@ -16,9 +16,9 @@ function preparationOf(fleet: FleetFile, { k256_pubkey: root }: Root): Preparati
 const savePreparation = (fleet: FleetFile, preparation: Preparation): Promise<void> =>
   saveAppEpochs(fleet, knownAppEpochs(fleet), preparation);
 
-/** The ids of the applications that have a stay in these policies, or of those that lack one. */
-function appsIn(policies: readonly PolicyParts[], hasStay: boolean): string[] {
-  const entries = policies.flatMap(({ apps }) => [...(apps ?? [])]);
+/** The ids of the applications that have a stay in this policy, or of those that lack one. */
+function appsIn(policy: PolicyParts | null, hasStay: boolean): string[] {
+  const entries = [...(policy?.apps ?? [])];
   const matching = entries.filter(([, app]) => typeof app === 'object' && (app.rootEpoch !== undefined) === hasStay);
   return matching.map(([appId]) => appId);
 }
@@ -26,23 +26,23 @@ function appsIn(policies: readonly PolicyParts[], hasStay: boolean): string[] {
 /** The applications whose stay was ended after this root was registered. Their owners want the root at its activation. */
 export async function movedApps(
   fleet: FleetFile,
-  policies: readonly PolicyParts[],
+  policy: PolicyParts | null,
   epoch: number,
   root: Root,
 ): Promise<string[]> {
-  const isRegistered = policies.every(({ general }) => general?.rootEpochs[epoch]?.k256Pubkey === root.k256_pubkey);
-  const withoutStay = isRegistered ? appsIn(policies, false) : [];
+  const isRegistered = policy?.general?.rootEpochs[epoch]?.k256Pubkey === root.k256_pubkey;
+  const withoutStay = isRegistered ? appsIn(policy, false) : [];
   if (withoutStay.length === 0) return [];
-  const past = await readPast(fleet.policyFiles);
+  const past = await readPast(fleet.policy);
   if (past !== null) return withoutStay.filter((appId) => pastOfApp(past, appId).stayedWithRoot >= epoch);
   const { stayed } = preparationOf(fleet, root);
   return withoutStay.filter((appId) => stayed.includes(appId));
 }
 
 /** Records the stays in a policy file, which has no history that would tell a moved application from a new one. */
-export async function noteStays(fleet: FleetFile, policies: readonly PolicyParts[], root: Root): Promise<void> {
+export async function noteStays(fleet: FleetFile, policy: PolicyParts | null, root: Root): Promise<void> {
   const before = preparationOf(fleet, root);
-  const stayed = new Set([...before.stayed, ...appsIn(policies, true)]);
+  const stayed = new Set([...before.stayed, ...appsIn(policy, true)]);
   if (stayed.size > before.stayed.length) await savePreparation(fleet, { ...before, stayed: [...stayed] });
 }
 

@@ -49,7 +49,7 @@ export async function rotateApp(run: Run, appId: string, wantedEpoch: number | u
 async function demandTargetEpoch(app: App, wanted: number | undefined): Promise<number> {
   if (isPossibleAppEpoch(app, wanted)) return wanted;
   const { run, appId, current } = app;
-  const { highestAppEpoch } = pastOfApp(await readPast(run.fleet.policyFiles), appId);
+  const { highestAppEpoch } = pastOfApp(await readPast(run.fleet.policy), appId);
   const next = Math.max(current, highestAppEpoch, knownAppEpochs(run.fleet).get(appId)?.highest ?? 0) + 1;
   const text = `this application is at app epoch ${current}: give --to ${next}`;
   throw refusalWithNextCommand('USAGE', appId, `--app ${appId} --to ${next}`, text);

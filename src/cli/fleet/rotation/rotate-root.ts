@@ -2,6 +2,7 @@
 // makes it current. An application is stranded if it would lose its keys at that activation.
 import { Admin } from '../../../../gen/dstack/kms/v1/admin_pb.js';
 import type { PolicyParts } from '../../../kms/policy/file/policy-format.js';
+import type { CommandError } from '../../../lib/errors/command-error.js';
 import { stayAll } from '../../policy/changes.js';
 import { ensureBackup } from '../backup/backup.js';
 import { listsOf, type NextLists } from '../policy/chain-lists.js';
@@ -26,9 +27,8 @@ import {
   changePolicy,
   instructions,
   isOnChain,
-  policiesOf,
+  policyOf,
   registrationStep,
-  sendingAdvice,
 } from '../policy/policy-steps.js';
 import { movedApps, noteHeld, noteStays } from './preparation.js';
 import { type Administered, hasRoomForAuditLog } from '../state/replicas.js';
@@ -77,6 +77,7 @@ export async function fleetForRotation(run: Run): Promise<readonly Administered[
   const { fleet } = run;
   const picture = await observe(run);
   const replicas = wholeFleetIn(picture);
+  if (!isOnChain(fleet) && replicas.some(({ policyDigest }) => policyDigest === '')) throw refusalOfOtherPolicy(fleet);
   const notRetiredFindings = judge(picture).filter(
     ({ code, subject }) => code === 'NOT_RETIRED' && !run.without.includes(subject),
   );
@@ -92,20 +93,28 @@ export async function fleetForRotation(run: Run): Promise<readonly Administered[
   return wholeFleet(run);
 }
 
+/** Another party's policy service shows neither what it allows nor whether a change is in force. */
+export function refusalOfOtherPolicy({ path }: FleetFile): CommandError {
+  return refused(
+    `nothing was rotated, since this command needs a policy that it can check: a contract, or the database or file of \`dstack policy serve\`, named in \`policy\` of ${path}.`,
+    'Under a third-party policy service, follow docs/reference/rotation-by-hand.md.',
+  );
+}
+
 /** Asks the replicas again, and names those that match. */
 async function namesOfReplicasWhere(run: Run, matches: (replica: Administered) => boolean): Promise<string[]> {
   return (await wholeFleet(run)).filter(matches).map(({ name }) => name);
 }
 
 /**
- * The highest root epoch that a policy or a replica has as its current one. The policy files count too, since a killed
- * command may have edited one that no replica follows yet.
+ * The highest root epoch that the policy or a replica has as its current one. The policy counts too, since a killed
+ * command may have made an edit that no replica follows yet.
  */
 async function currentRootEpoch(fleet: FleetFile, replicas: readonly Administered[]): Promise<number> {
-  const inPolicies = (await policiesOf(fleet)).map(({ general }) => general?.currentRootEpoch ?? 0);
+  const inPolicy = (await policyOf(fleet))?.general?.currentRootEpoch ?? 0;
   const followed = replicas.map(({ port }) => port.roots.findIndex(({ state }) => state === 'current'));
   const served = replicas.map(({ rootEpoch }) => rootEpoch);
-  return Math.max(...inPolicies, ...followed, ...served);
+  return Math.max(inPolicy, ...followed, ...served);
 }
 
 /** With --activate and no prepared root, the command finishes the last activation. */
@@ -210,7 +219,7 @@ async function createRoot({ say }: Run, replicas: readonly Administered[], epoch
  * entries that are in use over to the new epoch instead.
  */
 async function registerWithStays(run: Run, epoch: number, root: Root, lists: NextLists): Promise<void> {
-  const moved = await movedApps(run.fleet, await policiesOf(run.fleet), epoch, root);
+  const moved = await movedApps(run.fleet, await policyOf(run.fleet), epoch, root);
   const registration = registrationStep(run.fleet, epoch, root, lists.options);
   const keepKeys = isOnChain(run.fleet)
     ? `carry over to root epoch ${epoch} the OS images, KMSs and KMS devices that are in use`
@@ -228,7 +237,7 @@ async function registerWithStays(run: Run, epoch: number, root: Root, lists: Nex
       return isInForce ? [] : replicas.map(({ name }) => name);
     },
   }).finally(async () => {
-    if (!hasDatabase(run.fleet)) await noteStays(run.fleet, await policiesOf(run.fleet), root);
+    if (!hasDatabase(run.fleet)) await noteStays(run.fleet, await policyOf(run.fleet), root);
   });
 }
 
@@ -254,7 +263,7 @@ export function reportStranded(
     ),
     `To go on all the same, activate root epoch ${epoch} in the policy yourself. Then run \`${ACTIVATE}\`.`,
     'If applications use SPIFFE identities, let two minutes pass before that activation, so that their agents know the new CA.',
-    ...(fleet.policyFiles.length > 0 ? [activation, ...sendingAdvice(fleet)] : []),
+    ...(fleet.policy !== null ? [activation] : []),
     ...(isOnChain(fleet) ? instructions(fleet, activationStep(fleet, epoch, chainEntries)) : []),
   ];
   // If it is merely unknown which applications are affected, as after the loss of a log, no stay can remove the
@@ -320,7 +329,7 @@ function demandAllKmssKnown(
   policy: PolicyParts,
 ): void {
   const machines = [...readMachines(fleet), ...replicas, ...readMachines(fleet, 'retired')];
-  const unknown = allowedMeasurementsNotAmong(machines, [policy]).filter((one) => !otherKmss.includes(one));
+  const unknown = allowedMeasurementsNotAmong(machines, policy).filter((one) => !otherKmss.includes(one));
   if (unknown.length > 0)
     throw new Stopped(
       'REFUSED',

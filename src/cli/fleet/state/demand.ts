@@ -4,13 +4,12 @@
 import type { PolicyParts } from '../../../kms/policy/file/policy-format.js';
 import { epochsInPolicy, noteAppEpochs, rolledBackApps } from './app-epochs.js';
 import { about, type Fact, type Finding, finding, PersonMustAct, Stopped } from '../finding.js';
-import { forgetPendingEdits } from '../../shared/fleet-folder/records.js';
 import { saveAsCurrentCa } from '../../shared/fleet-folder/roots.js';
 import { judge } from '../judge/judge.js';
 import { withoutEffectsOfPolicyFailure } from '../judge/effects.js';
-import { replicasShowingPolicy, unknownMeasurements } from '../judge/policy.js';
+import { fileDifferences, replicasShowingPolicy, unknownMeasurements } from '../judge/policy.js';
 import { lookAt } from './look.js';
-import { observe, type Picture, readPolicies } from './picture.js';
+import { observe, type Picture, readStore } from './picture.js';
 import { type Administered, answersOnAdminPort, serves } from './replicas.js';
 import { pollUntil, type Run } from '../run.js';
 import { saveAllLogs } from '../logs/saved-logs.js';
@@ -37,7 +36,7 @@ export type WholeFleet = readonly [Administered, ...Administered[]];
  */
 export async function waitForFacts(run: Run, facts: readonly Fact[]): Promise<{ picture: Picture; faults: Finding[] }> {
   const needsPolicy = facts.includes('policy');
-  const policy = needsPolicy ? (await readPolicies(run.fleet)).files[0]?.parts : undefined;
+  const policy = needsPolicy ? (await readStore(run.fleet)).store?.parts : undefined;
   await saveLogsAfterRollback(run, policy);
   const observeFaults = async () => {
     const picture = await observe(run);
@@ -63,18 +62,18 @@ async function saveLogsAfterRollback(run: Run, policy: PolicyParts | undefined):
 async function noteAppEpochsInForce(picture: Picture): Promise<void> {
   const [replica] = replicasShowingPolicy(picture);
   if (replica === undefined) return;
-  await noteAppEpochs(picture.fleet, epochsInPolicy(picture.files[0]?.parts.apps), replica.clockAhead ?? 0);
+  await noteAppEpochs(picture.fleet, epochsInPolicy(picture.store?.parts.apps), replica.clockAhead ?? 0);
 }
 
 /**
  * Returns a picture of the fleet in which these facts hold.
  * @param heading the lines that precede the faults in the error
- * @throws PersonMustAct if the edited policy only has to be sent; Stopped for any other fault
+ * @throws PersonMustAct while the replicas decide by another policy than the file; Stopped for any other fault
  */
 export async function demand(run: Run, facts: readonly Fact[], ...heading: readonly string[]): Promise<Picture> {
   const { picture, faults } = await waitForFacts(run, facts);
   if (faults.length === 0) return picture;
-  if (faults.every(({ code }) => code === 'POLICY_UNDELIVERED'))
+  if (waitsForFile(picture, faults))
     throw new PersonMustAct(...faults, finding('NOTE', '', 'Then repeat this command.'));
   // While no replica has the keys, the other faults follow from that.
   const lostKeys = judge(picture).filter(({ code }) => code === 'KEYS_LOST');
@@ -85,11 +84,18 @@ export async function demand(run: Run, facts: readonly Fact[], ...heading: reado
   );
 }
 
+/** True if the right machines answer, and show another policy than the file. Its other faults may follow from that. */
+function waitsForFile(picture: Picture, faults: readonly Finding[]): boolean {
+  return (
+    about(faults, 'identity', 'reach').length === 0 &&
+    fileDifferences(picture).some((one) => faults.some(({ text }) => text === one.text))
+  );
+}
+
 /**
  * Returns a picture in which every replica is the right machine, answers, has the right policy and roots, and is ready.
- * The commands' edits of the policy then count as in force, so pending-edits.json is deleted. kms-ca.pem is brought up
- * to date too.
- * @throws PersonMustAct if the edited policy only has to be sent; Stopped for any other fault
+ * kms-ca.pem is then brought up to date.
+ * @throws PersonMustAct while the replicas decide by another policy than the file; Stopped for any other fault
  */
 export async function demandWorkingFleet(run: Run): Promise<Picture> {
   const picture = await demand(
@@ -97,7 +103,6 @@ export async function demandWorkingFleet(run: Run): Promise<Picture> {
     WORKING_FLEET_FACTS,
     'the fleet is not in order. Correct this, and repeat the command:',
   );
-  await forgetPendingEdits(run.fleet);
   await writeServedRootCa(picture);
   return picture;
 }
@@ -134,33 +139,16 @@ export function wholeFleetIn(picture: Picture): WholeFleet {
   throw new Stopped('UNAVAILABLE', faults, heading);
 }
 
-interface PolicyComparison {
-  /** False if no replica shows a policy to compare with. */
-  readonly isCompared: boolean;
-  /** If the policy was not compared, the caller prints this warning before it edits the policy. */
-  readonly warning: string | null;
-}
-
 /**
- * Checks that each policy file is the policy in force, apart from the commands' own edits that are not sent yet.
- * @throws Stopped
+ * Checks that the policy which fleet.toml names is the one in force.
+ * @returns a warning to print before an edit, if no replica shows a policy to compare with
+ * @throws PersonMustAct while the replicas decide by another policy than the file; Stopped for any other fault
  */
-export async function demandPolicyFilesInForce(run: Run): Promise<PolicyComparison> {
+export async function demandPolicyInForce(run: Run): Promise<string | null> {
   const picture = await demand(run, ['policy in force']);
-  const { fleet, files, newestServed } = picture;
-  const digestsInForce = replicasShowingPolicy(picture).map(({ policyDigest }) => policyDigest ?? '');
-  if (digestsInForce.length === 0) {
-    const paths = fleet.policyFiles.join(' and ');
-    const advice = files[0]?.isDatabase
-      ? ''
-      : ' Before you send your file, merge the file in force into it, unless that is an old copy: see "The policy in force" in docs/reference/fleet-file.md.';
-    const warning = `Warning: no replica shows the policy in force, so ${paths} was not compared with it. The command goes on.${advice}`;
-    // A fleet that has never served a root has no policy in force yet, and needs no warning.
-    return { isCompared: false, warning: newestServed >= 0 ? warning : null };
-  }
-  const isAllInForce = files.every((file) => digestsInForce.every((digest) => file.digests.includes(digest)));
-  if (isAllInForce) await forgetPendingEdits(fleet);
-  return { isCompared: true, warning: null };
+  // A fleet that has never served a root has no policy in force yet.
+  if (replicasShowingPolicy(picture).length > 0 || picture.newestServed < 0) return null;
+  return `Warning: no replica shows the policy in force, so ${run.fleet.policy} was not compared with it. The command goes on.`;
 }
 
 /** The texts of the findings about what could not be checked, to be printed at the end of a command. */

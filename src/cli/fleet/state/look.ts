@@ -281,6 +281,16 @@ export async function shownMeasurement(fleet: FleetFile, { name, url }: ReplicaE
   return identifyByCertificate(fleet, name, url, certificate).measurement;
 }
 
+/**
+ * The digest of the policy by which a KMS of this fleet decides; "" if that has none. It needs no admin token.
+ * @throws DstackError if the KMS or its policy gives no answer, or no verified root has signed its certificate
+ */
+export async function shownDigest(fleet: FleetFile, { name, url }: Pick<Machine, 'name' | 'url'>): Promise<string> {
+  const { certificate } = await askMainPort(url, '/health');
+  identifyByCertificate(fleet, name, url, certificate);
+  return digestIn(await metaOf(url, certificate)) ?? '';
+}
+
 /** The roots that a replica lists on its admin port, by root epoch. They are not verified. */
 export function heldRoots({ epochs }: RootEpochsResponse): HeldRoot[] {
   return epochs.map((one) => ({ ...rootOf(one), state: one.state, chainHash: hex(one.chainHash), leaked: one.leaked }));

@@ -24,14 +24,14 @@ import {
 import { lookAt } from './look.js';
 import { outdatedMachines, unpinnedProviderWarning } from '../machines/machines.js';
 import { type NewerCopy, newerCopyOf } from '../policy/newer-copy.js';
-import { digestsBefore } from '../policy/pending-edits.js';
 import { movedApps } from '../rotation/preparation.js';
 import { answersOnAdminPort, type Replica, serves } from './replicas.js';
 import { type ReturnedValues, returnedValues } from '../machines/returned-values.js';
 import type { Run } from '../run.js';
 import { lacksLastSavedRecord } from '../logs/saved-logs.js';
 
-export interface PolicyFile {
+/** The policy file or the database that fleet.toml names. */
+export interface Store {
   /** The path of the file, or the URL of the database. */
   readonly path: string;
   readonly isDatabase: boolean;
@@ -46,10 +46,8 @@ export interface PolicyFile {
   /** Every setting, as `dstack policy list` prints it. */
   readonly lines: readonly string[];
   readonly problems: readonly string[];
-  /** A replica shows one of these while this file is in force. */
-  readonly digests: readonly string[];
-  /** The digests that the file had before each edit of the fleet commands that has not been seen in force. */
-  readonly earlierDigests: readonly string[];
+  /** A replica shows it while this policy is in force. */
+  readonly digest: string;
 }
 
 /** An application's leak record, as the policy file or the replicas show it. */
@@ -103,8 +101,8 @@ export interface Picture {
   readonly leak: Leak | null;
   readonly appLeaks: readonly OpenAppLeak[];
   readonly leakedVersions: readonly string[];
-  readonly files: readonly PolicyFile[];
-  /** Why the database was not read, so that `files` is empty. */
+  readonly store: Store | null;
+  /** Why the database was not read, so that `store` is null. */
   readonly unreadDatabase: string | null;
   /** True if the database has answered that it has no policy. */
   readonly isDatabaseEmpty: boolean;
@@ -142,13 +140,13 @@ export async function observe(run: Run): Promise<Picture> {
   const records = recordsOf(fleet);
   const { leak } = records;
   // A database can change at any time, so it is read both before and after the replicas are asked.
-  const policiesBefore = hasDatabase(fleet) ? await readPolicies(fleet) : null;
+  const before = hasDatabase(fleet) ? await readStore(fleet) : null;
   const [replicas, leaving] = await lookAtListedAndLeaving(run, leak);
   const machines = readMachines(fleet);
   const savedLogs = await savedLogNames(fleet, machines);
-  const { files, unreadDatabase, isDatabaseEmpty } = policiesBefore?.unreadDatabase
-    ? policiesBefore
-    : await readPolicies(fleet, policiesBefore?.files[0]);
+  const { store, unreadDatabase, isDatabaseEmpty } = before?.unreadDatabase
+    ? before
+    : await readStore(fleet, before?.store);
   return {
     fleet,
     without,
@@ -166,14 +164,14 @@ export async function observe(run: Run): Promise<Picture> {
     leak,
     appLeaks: records.appLeaks,
     leakedVersions: records.leakedVersions,
-    rolledBackApps: await rolledBackApps(fleet, files[0]?.parts),
+    rolledBackApps: await rolledBackApps(fleet, store?.parts),
     machinesInLastBackup: machinesInLastBackup(fleet),
     rootsInLastBackup: rootsInLastBackup(fleet),
     damagedBackups: damagedBackups(fleet),
-    files,
+    store,
     unreadDatabase,
     isDatabaseEmpty,
-    newerCopy: unreadDatabase === null || isDatabaseEmpty ? await newerCopyOf(fleet, files[0]) : null,
+    newerCopy: unreadDatabase === null || isDatabaseEmpty ? await newerCopyOf(fleet, store) : null,
   };
 }
 
@@ -203,36 +201,35 @@ async function savedLogNames(fleet: FleetFile, machines: readonly Machine[]): Pr
   return names;
 }
 
-interface Policies {
-  readonly files: readonly PolicyFile[];
+interface StoreReading {
+  readonly store: Store | null;
   readonly unreadDatabase: string | null;
   readonly isDatabaseEmpty: boolean;
 }
 
 /**
- * Reads the fleet's policies. A database that is down or empty is no error here, so that the replicas can still be judged.
+ * Reads the fleet's policy. A database that is down or empty is no error here, so that the replicas can still be judged.
  * @param before the database as it was read before the replicas were asked
  */
-export async function readPolicies(fleet: FleetFile, before?: PolicyFile): Promise<Policies> {
+export async function readStore(fleet: FleetFile, before?: Store | null): Promise<StoreReading> {
   try {
-    const files = await Promise.all(fleet.policyFiles.map((path) => readPolicy(fleet, path, before)));
-    return { files, unreadDatabase: null, isDatabaseEmpty: false };
+    const store = fleet.policy === null ? null : await describeStore(fleet, fleet.policy, before);
+    return { store, unreadDatabase: null, isDatabaseEmpty: false };
   } catch (error) {
     const isUnavailable = error instanceof CommandError && error.code === 'UNAVAILABLE';
     const isDatabaseEmpty = error instanceof NoPolicyYet;
-    if (isUnavailable || isDatabaseEmpty) return { files: [], unreadDatabase: error.message, isDatabaseEmpty };
+    if (isUnavailable || isDatabaseEmpty) return { store: null, unreadDatabase: error.message, isDatabaseEmpty };
     throw error;
   }
 }
 
 /**
- * Reads one policy file, or the database, and computes what is needed to compare it with the replicas' policy.
+ * Reads the policy file, or the database, and computes what is needed to compare it with the replicas' policy.
  * @param before the database as it was read before the replicas were asked
  */
-async function readPolicy(fleet: FleetFile, path: string, before?: PolicyFile): Promise<PolicyFile> {
+async function describeStore(fleet: FleetFile, path: string, before?: Store | null): Promise<Store> {
   const policy = await loadPolicy(path);
   const { parts, problems, lines } = policy.review();
-  const digests = [policy.digest];
   return {
     path,
     isDatabase: hasDatabase(fleet),
@@ -243,8 +240,7 @@ async function readPolicy(fleet: FleetFile, path: string, before?: PolicyFile): 
     parts,
     lines,
     problems,
-    digests,
-    earlierDigests: digestsBefore(fleet, digests),
+    digest: policy.digest,
   };
 }
 
@@ -254,7 +250,7 @@ async function readPolicy(fleet: FleetFile, path: string, before?: PolicyFile): 
  */
 export async function withDetails(picture: Picture): Promise<Picture> {
   const { fleet, replicas } = picture;
-  const policy = picture.files[0]?.parts;
+  const policy = picture.store?.parts;
   const administered = replicas.filter(answersOnAdminPort);
   const hasSecondRoot = administered.some(({ port }) => port.roots.length > 1);
   const cutLogs: string[] = [];
@@ -270,10 +266,10 @@ export async function withDetails(picture: Picture): Promise<Picture> {
 }
 
 /** Empty unless a planned rotation awaits its activation. After a leak, every application must move. */
-async function movedToNextRoot({ fleet, files, roots, firstSafeEpoch }: Picture): Promise<string[]> {
-  const policies = files.map(({ parts }) => parts);
-  const current = policies[0]?.general?.currentRootEpoch;
+async function movedToNextRoot({ fleet, store, roots, firstSafeEpoch }: Picture): Promise<string[]> {
+  const policy = store?.parts ?? null;
+  const current = policy?.general?.currentRootEpoch;
   if (current === undefined || current < firstSafeEpoch) return [];
   const root = roots[current + 1];
-  return root === undefined ? [] : movedApps(fleet, policies, current + 1, root);
+  return root === undefined ? [] : movedApps(fleet, policy, current + 1, root);
 }

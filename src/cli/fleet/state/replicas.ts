@@ -131,6 +131,6 @@ export function newestHeldRootEpoch({ port, rootEpoch }: Serving): number {
  * The address of a machine's Onboard service. Until it has keys, a machine answers at its own host and port, but over
  * plain HTTP.
  */
-export function onboardUrl({ url }: Machine): URL {
+export function onboardUrl({ url }: Pick<Machine, 'url'>): URL {
   return new URL(`http://${new URL(url).hostname}:${portOf(url)}`);
 }

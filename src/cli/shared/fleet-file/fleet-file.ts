@@ -19,7 +19,7 @@ import { trustedRoots } from '../fleet-folder/roots.js';
 import { type Migration, migrate } from './migration.js';
 import { lineOfKey } from './key-lines.js';
 import { COPIED_FILES, machineSettings, OWN_KEYS, type Settings, withPaths } from './machine-settings.js';
-import { MAX_FLEET_FILE_BYTES, resolvePolicies } from './policy-places.js';
+import { MAX_FLEET_FILE_BYTES, resolvePolicy } from './policy-places.js';
 
 export interface ReplicaEntry {
   readonly name: string;
@@ -36,8 +36,8 @@ export interface ReplicaEntry {
 export interface FleetFile {
   readonly path: string;
   readonly directory: string;
-  /** The master copies of the policy, or the one URL of its database. */
-  readonly policyFiles: readonly string[];
+  /** The path of the policy file that is served, or the URL of the database; null if the commands cannot edit the policy. */
+  readonly policy: string | null;
   readonly rootCa: string | null;
   /** The configuration of a described machine, without that machine's own names, admin token and root. */
   readonly config: KmsConfig;
@@ -86,7 +86,7 @@ export function readFleetFile(givenPath: string): FleetFile {
   const fleet = {
     path,
     directory,
-    policyFiles: resolvePolicies(directory, raw.policy),
+    policy: resolvePolicy(directory, raw.policy),
     rootCa: raw.root_ca === undefined ? null : namedPath(directory, raw.root_ca),
     config,
     migration,
@@ -161,8 +161,7 @@ function withAbsolutePaths(settings: Settings, directory: string): Settings {
   });
 }
 
-export const hasDatabase = ({ policyFiles }: Pick<FleetFile, 'policyFiles'>): boolean =>
-  policyFiles.some(isDatabaseUrl);
+export const hasDatabase = ({ policy }: Pick<FleetFile, 'policy'>): boolean => policy !== null && isDatabaseUrl(policy);
 
 /** Parses a TOML file, with LF in every multi-line value. It returns the text too, in which an error's line number is looked up later. */
 function readDocument(path: string): { readonly document: unknown; readonly text: string } {
@@ -230,20 +229,15 @@ export function leavesOf(value: unknown, key: string): [string, unknown][] {
   return Object.entries(value).flatMap(([name, inner]) => leavesOf(inner, `${key}.${name}`));
 }
 
-/**
- * Finds the files that fleet.toml needs and that do not exist. It also refuses a database that is named beside another
- * policy.
- */
-function* missingFiles({ directory, policyFiles, rootCa, settings, isSimulated }: FleetFile): Iterable<string> {
+/** Finds the files that fleet.toml needs and that do not exist. */
+function* missingFiles({ directory, policy, rootCa, settings, isSimulated }: FleetFile): Iterable<string> {
   const files = [
-    ...policyFiles.filter((place) => !isDatabaseUrl(place)).map((file) => ['policy', file] as const),
+    ['policy', hasDatabase({ policy }) ? null : policy] as const,
     ['root_ca', rootCa] as const,
     ...Object.keys(COPIED_FILES).map((key) => [`settings.${key}`, valueAt(settings, key)] as const),
   ];
   for (const [key, file] of files)
     if (typeof file === 'string' && file !== '' && !namedFileExists(file)) yield `${key}: ${file} does not exist`;
-  if (hasDatabase({ policyFiles }) && policyFiles.length > 1)
-    yield 'policy: has several entries, but the URL of a database must be the only entry';
   if (isSimulated && !namedFileExists(simulatorFiles(directory).seed))
     yield 'machine.simulated: is only for the fleet.toml in a folder of `dstack dev --replicas`';
 }

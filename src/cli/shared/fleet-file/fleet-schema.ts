@@ -6,7 +6,7 @@ import { pathValue, textValue } from '../../../lib/config/values.js';
 import { hex, readHex } from '../../../lib/encoding/hex.js';
 import { readHost } from '../../../lib/encoding/host.js';
 import { FormatError } from '../../../lib/errors/format-error.js';
-import { policyPlaces } from './policy-places.js';
+import { policyKey } from './policy-places.js';
 
 export const hostOf = (url: string): string => new URL(url).hostname.replaceAll(/^\[|\]$/g, '');
 export const portOf = (url: string): number => Number(new URL(url).port || 443);
@@ -130,11 +130,11 @@ const replica = z.strictObject({
 /** docs/reference/fleet-file.md. */
 export const fleetSchema = z.strictObject({
   /**
-   * The [master copies](docs/reference/fleet-file.md#the-policy-in-force) of the policy, which the commands edit, or
-   * the [URL of a database](docs/guides/team-policy.md#the-url). Leave it out for a chain or a third-party policy
-   * service. The commands then print each change for you to make.
+   * The [live policy](docs/reference/fleet-file.md#the-policy-in-force), which the commands edit: the
+   * [URL of a database](docs/guides/team-policy.md#the-url), or the very file that is served. Leave it out for a chain or
+   * a third-party policy service. The commands then print each change for you to make.
    */
-  policy: policyPlaces,
+  policy: policyKey,
   /** The verified CA certificate of a fleet that you [adopt](docs/guides/run-a-kms.md#adopt-a-fleet). */
   root_ca: pathValue.optional(),
   machine: shape

@@ -20,36 +20,39 @@ const policyPlace = textValue((text) => {
   return text;
 });
 
-export const policyPlaces = z
-  .preprocess((value) => (typeof value === 'string' ? [value] : value), z.array(policyPlace))
-  .default([]);
+const SEVERAL =
+  'names several policies, but a fleet has one: keep only the database or the file that is served. Until then, `dstack policy` edits each file that you give to --policy';
 
-/** Makes the paths absolute, also those in the URL of a database. */
-export function resolvePolicies(directory: string, places: readonly string[]): string[] {
-  const resolved = places.map((place) =>
-    isDatabaseUrl(place)
-      ? readNamed('policy', () => resolveDatabaseUrl(place, directory))
-      : namedPath(directory, place),
-  );
-  return [...new Set(resolved)];
+/** A stored fleet.toml may have a list, which is taken if it has no second policy. */
+export const policyKey = z.preprocess((value, context) => {
+  if (!Array.isArray(value)) return value;
+  if (new Set(value).size > 1) context.addIssue({ code: 'custom', message: SEVERAL });
+  return value[0];
+}, policyPlace.optional());
+
+/** Makes the path absolute, or the paths in the URL of a database. */
+export function resolvePolicy(directory: string, place: string | undefined): string | null {
+  if (place === undefined) return null;
+  return isDatabaseUrl(place)
+    ? readNamed('policy', () => resolveDatabaseUrl(place, directory))
+    : namedPath(directory, place);
 }
 
-/** The options with which an advised `dstack policy` command edits all of a fleet's policy, from any folder. */
-export function policyOptions({ policyFiles }: { readonly policyFiles: readonly string[] }): string {
-  const [first = '<file>', ...copies] = policyFiles.map((place) => shellWord(place));
-  return [`--policy ${first}`, ...copies].join(' --copy ');
+/** The option with which an advised `dstack policy` command edits a fleet's policy, from any folder. */
+export function policyOptions({ policy }: { readonly policy: string | null }): string {
+  return `--policy ${policy === null ? '<file>' : shellWord(policy)}`;
 }
 
 /**
- * The policy files that a fleet.toml names, or the URL of its database. It reads no other key, so that a mistake
+ * The policy file that a fleet.toml names, or the URL of its database. It reads no other key, so that a mistake
  * elsewhere in the file does not hold up a revocation.
  * @throws CommandError USAGE
  */
-export function readPolicyPlaces(path: string): string[] {
+export function readPolicyPlace(path: string): string | null {
   try {
     const document = readNamed(path, () => readToml(readConfiguredText(path, MAX_FLEET_FILE_BYTES)));
-    const { policy } = parseConfig(z.object({ policy: policyPlaces }), document, path);
-    return resolvePolicies(locateFleetFile(path).directory, policy);
+    const { policy } = parseConfig(z.object({ policy: policyKey }), document, path);
+    return resolvePolicy(locateFleetFile(path).directory, policy);
   } catch (error) {
     throw error instanceof ConfigError ? new CommandError('USAGE', messageChain(error)) : error;
   }

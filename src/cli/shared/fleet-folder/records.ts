@@ -12,7 +12,6 @@ const LEAK = 'leak.json';
 const LEAKED_ROOTS = 'leaked-roots.json';
 const LEAKED_VERSIONS = 'leaked-versions.json';
 const APP_EPOCHS = 'app-epochs.json';
-const PENDING_EDITS = 'pending-edits.json';
 
 const uncheckedLeakFile = (directory: string, leak: string): string => join(directory, `unchecked-leak-${leak}.json`);
 
@@ -36,9 +35,6 @@ const appEpochSchema = z.object({
   logs: z.array(z.string()).readonly().optional(),
 });
 
-/** The policy's digests before and after an edit. */
-const editSchema = z.object({ from: z.string(), to: z.string() });
-
 /** The record of a prepared root, which its activation reads. */
 const preparationSchema = z.object({
   /** The root's public k256 key. */
@@ -52,7 +48,6 @@ const preparationSchema = z.object({
 export type Preparation = z.infer<typeof preparationSchema>;
 export type Leak = z.infer<typeof leakSchema>;
 export type KnownAppEpoch = z.infer<typeof appEpochSchema>;
-export type PendingEdit = z.infer<typeof editSchema>;
 
 export interface OpenAppLeak {
   readonly appId: string;
@@ -92,8 +87,6 @@ export interface Records {
   readonly appEpochs: Map<string, KnownAppEpoch>;
   /** The last root that was prepared, which app-epochs.json also records. */
   readonly preparation: Preparation | undefined;
-  /** The edits of a policy file since it was last seen in force. The oldest comes first. */
-  readonly pendingEdits: readonly PendingEdit[];
   /** Sorted by root epoch and then by count, so the newest comes last. */
   readonly tokens: readonly TokenFile[];
 }
@@ -133,9 +126,6 @@ export function recordsOf(fleet: Folder): Records {
     },
     get preparation() {
       return read(APP_EPOCHS, z.object({ preparation: preparationSchema.optional().catch(undefined) }))?.preparation;
-    },
-    get pendingEdits() {
-      return read(PENDING_EDITS, z.object({ edits: z.array(editSchema) }))?.edits ?? [];
     },
     get tokens() {
       return readTokens(directory);
@@ -242,16 +232,6 @@ export function saveAppEpochs(
 ): Promise<void> {
   return write(join(fleet.directory, APP_EPOCHS), { apps: Object.fromEntries(apps), preparation });
 }
-
-export function addPendingEdits(fleet: Folder, edits: readonly PendingEdit[]): Promise<void> {
-  return write(join(fleet.directory, PENDING_EDITS), { edits: [...recordsOf(fleet).pendingEdits, ...edits] });
-}
-
-/**
- * Call it once the edits are in force. A later revocation can give the policy in force an earlier digest again, and
- * that must not look like an edit that is not sent yet.
- */
-export const forgetPendingEdits = ({ directory }: Folder): Promise<void> => write(join(directory, PENDING_EDITS), null);
 
 export async function saveToken(fleet: Folder, text: string, firstEpoch: number, count: number): Promise<TokenFile> {
   const path = join(secretsFolder(fleet), `admin-${firstEpoch}${count === 1 ? '' : `_${count}`}.token`);

@@ -46,7 +46,6 @@ it.each<[string, Replica[], Partial<Picture>, string]>([
   ['a log that was saved twice', [A, B], { savedLogs: new Map(Object.entries({ a: ['a'], b: ['a'] })) }, ''],
 
   ['another policy', [replica('a', { policyDigest: 'other' })], {}, 'POLICY_DIFFERS p'],
-  ['an edit under way', [replica('a', { policyDigest: 'before' })], {}, 'POLICY_UNDELIVERED p'],
   ['a policy without a digest', [replica('a', { policyDigest: '' })], {}, ''],
   ['an unreachable policy', [replica('a', { policyDigest: null })], {}, 'POLICY_SILENT'],
 
@@ -54,7 +53,7 @@ it.each<[string, Replica[], Partial<Picture>, string]>([
   [
     'a master of another lineage',
     [replica('a', { policyDigest: 'other', revision: { number: 6, hash: 'aa', isRefusing: false } })],
-    { files: numbered(7).files.map((file) => ({ ...file, follows: () => false })) },
+    { store: { ...numbered(7).store, follows: () => false } },
     'POLICY_DIFFERS p',
   ],
   [
@@ -66,19 +65,19 @@ it.each<[string, Replica[], Partial<Picture>, string]>([
     numbered(6),
     'POLICY_BEHIND p',
   ],
-  ['a master behind too', [WITNESS], { files: [{ ...FILE, follows: () => false }] }, 'REVISION_LOST p'],
+  ['a file behind too', [WITNESS], { store: { ...FILE, follows: () => false } }, 'REVISION_LOST p'],
   ['a master whose higher number proves nothing', [WITNESS], numbered(7), 'REVISION_LOST p'],
   [
     'a master that was made from the lost revision',
     [WITNESS],
-    { files: numbered(7).files.map((file) => ({ ...file, isMadeFrom: () => true })) },
+    { store: { ...numbered(7).store, isMadeFrom: () => true } },
     'POLICY_BEHIND p',
   ],
   [
     'a restored database that only a backup shows',
     [A],
     {
-      files: [{ ...FILE, isDatabase: true, follows: () => false }],
+      store: { ...FILE, isDatabase: true, follows: () => false },
       newerCopy: { ...FILE, revision: { number: 6, hash: 'aa' }, undone: null },
     },
     'REVISION_LOST p, REVISION_MISSED a',
@@ -99,14 +98,14 @@ it.each<[string, Replica[], Partial<Picture>, string]>([
     ROTATED,
     'ROOT_MISSING a, NOT_READY a',
   ],
-  ['lost disks', [lost('a', null), lost('b', '00')], { files: [] }, 'KEYS_LOST b'],
+  ['lost disks', [lost('a', null), lost('b', '00')], { store: null }, 'KEYS_LOST b'],
   [
     'lost disks before the last step after a leak',
     [lost('a', '00')],
-    { files: [], leak: { rootEpoch: 1, machines: [], versions: [] } },
+    { store: null, leak: { rootEpoch: 1, machines: [], versions: [] } },
     'LEAK_OPEN, KEYS_LOST a',
   ],
-  ['the lost disk of a fleet of one', [lost('a', null)], { files: [] }, 'NO_MACHINE_TO_RESTORE'],
+  ['the lost disk of a fleet of one', [lost('a', null)], { store: null }, 'NO_MACHINE_TO_RESTORE'],
   ['a leak record that never came into force', [A], { appLeaks: [{ appId: 'ab', appEpoch: 1 }] }, 'LEAK_OPEN ab'],
   [
     'an old policy',
@@ -137,15 +136,15 @@ it.each<[string, Replica[], Partial<Picture>, string]>([
 });
 
 it.each([
-  [[], [FILE], []],
-  [['retired'], [FILE], []],
-  [['a'], [FILE], [expect.stringContaining('complete list of callers from the audit log of a')]],
-  [[], [], [expect.stringContaining('the fleet file names no policy file')]],
-])('says when it could not look for versions that pin a leaked root: %j', (unread, files, expected) => {
+  [[], FILE, []],
+  [['retired'], FILE, []],
+  [['a'], FILE, [expect.stringContaining('complete list of callers from the audit log of a')]],
+  [[], null, [expect.stringContaining('the fleet file names no policy file')]],
+])('says when it could not look for versions that pin a leaked root: %j', (unread, store, expected) => {
   const applications = { history: historyOf('part', []), unread, unlisted: [], joined: null };
   const details = { applications, sinceLastBackup: 'nothing' as const, unpinnedProviders: [], cutLogs: [] };
   const moved = replica('a', { rootEpoch: 1 }, { roots: held('retired', 'current') });
-  const findings = findingsOf([moved], { ...ROTATED, files, firstSafeEpoch: 1, details });
+  const findings = findingsOf([moved], { ...ROTATED, store, firstSafeEpoch: 1, details });
   expect(findings.flatMap(({ text }) => (text.includes('pins a leaked root') ? text : []))).toEqual(expected);
 });
 
@@ -295,6 +294,6 @@ it('asks for no second restore when a machine has got the keys', () => {
 });
 
 it('asks only for the next number if the policy file was edited by hand', () => {
-  const files = [{ ...FILE, revision: { number: 6, hash: 'bb' }, follows: () => false, isMadeFrom: () => true }];
-  expect(textOf('REVISION_LOST', [WITNESS], { files })).toMatch(/edited by hand.*\n +dstack policy renumber --after 6/);
+  const store = { ...FILE, revision: { number: 6, hash: 'bb' }, follows: () => false, isMadeFrom: () => true };
+  expect(textOf('REVISION_LOST', [WITNESS], { store })).toMatch(/edited by hand.*\n +dstack policy renumber --after 6/);
 });

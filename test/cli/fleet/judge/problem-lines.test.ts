@@ -62,7 +62,7 @@ const ALLOWING_RETIRED = {
   ...new PolicyDocument(
     JSON.stringify({ kms: { mrAggregated: RETIRED.map((one) => one.measurement), allowAnyDevice: true } }),
   ).review(),
-  digests: FILE.digests,
+  digest: FILE.digest,
 };
 const COMPLAINT = statusWith({ name: 'policy', status: 'warning', detail: 'the policy service refuses its file' });
 const AHEAD = { revision: { number: 6, hash: 'aa', isRefusing: false } };
@@ -72,7 +72,7 @@ it.each<[string, Replica[], string]>([
   ['the replicas refuse', [{ ...WITNESS, ...NOT_ALLOWED, revision: WITNESS.revision }], 'lacks revision 6'],
   ['the service refuses', [replica('a', AHEAD, { status: COMPLAINT })], 'is older than revision 6'],
 ])('prints one problem, and each lost revocation, for an old policy that %s', (_, replicas, cause) => {
-  const picture = pictureOf(replicas, { files: [ALLOWING_RETIRED], retired: RETIRED });
+  const picture = pictureOf(replicas, { store: ALLOWING_RETIRED, retired: RETIRED });
   const problems = judge(picture).filter((one) => !['risk', 'unchecked', 'note'].includes(factOf(one)));
   const lines = problemLines(picture, withoutEffects(picture, problems));
   expect(lines.filter((line) => line.startsWith('PROBLEM'))).toEqual([expect.stringContaining(cause)]);
@@ -83,7 +83,7 @@ it.each<[string, Replica[], string]>([
 
 it('lists the lost replicas and roots too, without which a renumbered policy would stop the fleet', () => {
   const successor = replica('a', { ...AHEAD, isAdopted: false, measurement: 'cc'.repeat(32), rootEpoch: 1 });
-  const picture = pictureOf([successor], { ...ROTATED, firstSafeEpoch: 1, files: [FILE] });
+  const picture = pictureOf([successor], { ...ROTATED, firstSafeEpoch: 1, store: FILE });
   const lines = problemLines(
     picture,
     judge(picture).filter(({ code }) => code === 'POLICY_DIFFERS'),
@@ -102,7 +102,7 @@ it('lists the lost replicas and roots too, without which a renumbered policy wou
 const copyAt = (path: string) => ({ ...FILE, path, revision: AHEAD.revision, undone: null });
 
 it('repairs an old policy from a newer backup, which has the stays too, and otherwise asks for them', () => {
-  const picture = pictureOf([replica('a', { ...AHEAD, rootEpoch: 1 })], { ...ROTATED, files: [FILE] });
+  const picture = pictureOf([replica('a', { ...AHEAD, rootEpoch: 1 })], { ...ROTATED, store: FILE });
   const cause = judge(picture).filter(({ code }) => code === 'POLICY_DIFFERS');
   const commandsWith = (path?: string) => {
     const lines = problemLines({ ...picture, newerCopy: path === undefined ? null : copyAt(path) }, cause);
@@ -114,8 +114,8 @@ it('repairs an old policy from a newer backup, which has the stays too, and othe
 
 it('loses no edit if the command that takes a backup’s policy is pasted twice', async () => {
   const { at, folder, read, write } = await project({ 'my policy': 'unsent', saved: 'backup' });
-  const files = [{ ...FILE, path: at('my policy') }];
-  const picture = pictureOf([replica('a', AHEAD)], { files });
+  const store = { ...FILE, path: at('my policy') };
+  const picture = pictureOf([replica('a', AHEAD)], { store });
   const lines = problemLines(
     { ...picture, newerCopy: copyAt(at('saved')) },
     judge(picture).filter(({ code }) => code === 'POLICY_DIFFERS'),
@@ -131,7 +131,7 @@ it('says that a folder may be old, and offers no revocation of KMSs that only it
   const rootEpochs = [1, 2].map((n) => ({ caPubkey: newRoot(), k256Pubkey: `02${String(n).repeat(64)}` }));
   const policy = { rootEpochs, currentRootEpoch: 1, kms: { mrAggregated: ['cc'.repeat(32)] } };
   const picture = pictureOf([A], {
-    files: [{ ...FILE, parts: new PolicyDocument(JSON.stringify(policy)).review().parts }],
+    store: { ...FILE, parts: new PolicyDocument(JSON.stringify(policy)).review().parts },
   });
   expect(judge(picture).map(({ code }) => code)).toContain('UNKNOWN_KMS');
   const shown = withoutEffects(picture, judge(picture));
@@ -142,7 +142,7 @@ it('says that a folder may be old, and offers no revocation of KMSs that only it
 it('names a remedy for a replica that the policy lacks, but only if its policy refuses it', () => {
   const status = statusWith({ name: 'self', status: 'failed', detail: 'it fails' });
   const textWith = (roots: AdminPort['roots']) =>
-    textOf('NOT_READY', [replica('a', { isReady: false }, { status, roots })], { files: [ALLOWING_RETIRED] });
+    textOf('NOT_READY', [replica('a', { isReady: false }, { status, roots })], { store: ALLOWING_RETIRED });
   expect(textWith(held('unknown'))).toContain('If it was revoked, remove its entry');
   expect(textWith(held('current'))).toBe('a: it fails');
 });

@@ -9,7 +9,6 @@ it.each<[string, number, Partial<AppPast>, string | null]>([
   ['the number of an interrupted run', 2, {}, null],
   ['a number that a log shows', 3, { used: 3 }, 'has been served under app epoch 3'],
   ['a number from before a rollback', 3, { highest: 3 }, 'has been in force before'],
-  ["an earlier leak's record", 2, { states: at(2, 0), policy: 'no file' }, 'without a record of this leak'],
   ['a number that has a version', 2, { policy: 'has allowed a version' }, 'has allowed a version'],
   ['a number that a lost log may show', 2, { gap: 'a log is lost' }, 'a log is lost, so it is not known'],
 ])('judges %s', (_, to, past, expected) => {

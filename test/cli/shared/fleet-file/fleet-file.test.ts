@@ -7,7 +7,7 @@ const SITE = 'site_name = "ours"';
 
 it('reads paths from the folder of the file, and lets a replica override the shape', () => {
   const fleet = readFleetFile(writeFleet(`${PRODUCTION_FLEET.replace(':12001', ':12001/')}machine.memory = "8 GB"\n`));
-  expect(fleet.policyFiles).toEqual([join(fleet.directory, 'policy.json')]);
+  expect(fleet.policy).toBe(join(fleet.directory, 'policy.json'));
   expect(fleet.replicas).toMatchObject([
     { name: 'kms-a', url: 'https://kms-a.example.com:12001', isAdopted: false, shape: { cpus: 4, memory: 4096 } },
     { name: 'kms-b', shape: { cpus: 4, memory: 8192 } },

@@ -12,7 +12,7 @@ export function sequenceOf(seed: number): Sequence {
   const isTeam = seed % 4 === 2;
   const kind = {
     origin: pick('described', 'described', 'adopted'),
-    policy: isTeam ? pick('sent', 'database') : pick('served', 'copy', 'foreign'),
+    policy: isTeam ? pick('shared', 'database') : pick('served', 'copy', 'foreign'),
     replicas: pick(1, 2, 2, 2, 3),
   };
   const which = (): number => pick(0, 1, 2);
@@ -36,12 +36,7 @@ export function sequenceOf(seed: number): Sequence {
   const perhaps = (steps: Step[]): Step[] => pick(steps, [], []);
   const oldCopy = (): Step[] => perhaps([['serveOldCopy', oneOrAll(), pick('both', sides())]]);
 
-  const rotation = (): Step[] => [
-    ['prepareRoot', pick('with stays', 'without stays')],
-    ...perhaps(incident()),
-    ['activateRoot'],
-    ...oldCopy(),
-  ];
+  const rotation = (): Step[] => [['prepareRoot'], ...perhaps(incident()), ['activateRoot'], ...oldCopy()];
   const rootLeak = (): Step[] => [
     ['leakRoot'],
     ...pick<Step[]>([], [['allowNewVersions']], incident()),
@@ -51,21 +46,28 @@ export function sequenceOf(seed: number): Sequence {
     ...oldCopy(),
   ];
   const appLeak = (): Step[] => [['leakApp', pick('next number', 'same number')]];
+  // Under a policy that fleet.toml does not name, nothing is rotated.
+  const canRotate = kind.policy !== 'foreign';
   const routine = (): Step[] => [
-    pick<Step>(['status'], ['apply'], ['backup'], ['backup'], ['addReplica'], ['retire', which()], ['rotateApp']),
+    pick<Step>(
+      ['status'],
+      ['apply'],
+      ['backup'],
+      ['backup'],
+      ['addReplica'],
+      ['retire', which()],
+      canRotate ? ['rotateApp'] : ['apply'],
+    ),
   ];
-  const procedure = (): Step[] => pick(rotation, rootLeak, appLeak)();
+  const procedure = (): Step[] => (canRotate ? pick(rotation, rootLeak, appLeak)() : routine());
 
   // A restore comes right before a command, since nothing can notice it once all its witnesses are lost.
-  const restore = (): Step[] => [
-    ['restorePolicy', pick('service', 'everything'), pick('all see', 'one misses')],
-    ...perhaps([['deploy']]),
-  ];
+  const restore = (): Step[] => [['restorePolicy', pick('all see', 'one misses')], ...perhaps([['deploy']])];
   const colleague = (): Step[] => [['actAsColleague', pick('apply', 'rotate')]];
   if (isTeam) {
     const steps = pick<() => Step[]>(
       () => [...restore(), ...pick(routine, procedure)(), ...incident()],
-      () => [['prepareRoot', 'with stays'], ...restore(), ['activateRoot']],
+      () => [['prepareRoot'], ...restore(), ['activateRoot']],
       () => [['shareFolder'], ...pick<Step[]>([['addReplica']], [['upgrade']], rootLeak()), ...colleague()],
       () => [...pick(rootLeak, appLeak)(), ['repeatFirstDeploy'], ...restore()],
       () => [...incident(), ['deployDuring', pick('apply', 'backup')], ...procedure()],
@@ -80,13 +82,15 @@ export function sequenceOf(seed: number): Sequence {
     () => [...incident(), ...procedure(), ...incident()],
     () => [['upgrade'], ...perhaps(incident()), ...procedure()],
     () => [...incident(), ['upgrade'], ...perhaps(incident())],
-    () => [...appLeak(), ...perhaps(incident()), ...appLeak()],
+    () => (canRotate ? [...appLeak(), ...perhaps(incident()), ...appLeak()] : incident()),
     () =>
-      pick<() => Step[]>(
-        () => [...rotation(), ...pick<Step[]>([], [['moveApplications']]), ...rotation()],
-        () => [...rootLeak(), ...rootLeak()],
-        () => [['prepareRoot', 'with stays'], ...perhaps(incident()), ...rootLeak()],
-      )(),
+      !canRotate
+        ? incident()
+        : pick<() => Step[]>(
+            () => [...rotation(), ...pick<Step[]>([], [['moveApplications']]), ...rotation()],
+            () => [...rootLeak(), ...rootLeak()],
+            () => [['prepareRoot'], ...perhaps(incident()), ...rootLeak()],
+          )(),
   )();
   return { kind, steps };
 }

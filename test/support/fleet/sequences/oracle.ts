@@ -191,10 +191,8 @@ export class Oracle {
     const { truth } = this;
     const [isLeaked, isOfApp] = [words.includes('--leaked'), words.includes('--app')];
     if (isOfApp) truth.appEpoch = Math.max(truth.appEpoch, Number(words[words.indexOf('--to') + 1]));
-    // In another party's policy, the guide leaves the revocation of the versions to the operator.
-    const revokes = isLeaked && (isOfApp || this.#site.kind.policy !== 'foreign');
     for (const version of this.#versions('leaked'))
-      if (revokes && (!isOfApp || version.appId === PINNED)) version.state = 'revoked';
+      if (isLeaked && (!isOfApp || version.appId === PINNED)) version.state = 'revoked';
     await this.assertServing(replicas);
     this.#assertBackup(this.#site.backups);
     if (isOfApp) return;

@@ -1,7 +1,6 @@
 // The policy service of one fleet, its file, and the workstation's file.
-import { spawnSync } from 'node:child_process';
 import { X509Certificate } from 'node:crypto';
-import { closeSync, globSync, openSync, readFileSync, renameSync, writeFileSync } from 'node:fs';
+import { closeSync, openSync, readFileSync, renameSync, writeFileSync } from 'node:fs';
 import { join } from 'node:path';
 import { isDeepStrictEqual } from 'node:util';
 import type { PostgresServer } from '../../../../bench/postgres-server.js';
@@ -14,9 +13,9 @@ import type { Kind } from './site.js';
 
 /**
  * `policy` in fleet.toml names the served file, names a copy of it, or is absent. Those files have no revisions.
- * The other two are numbered: a master that `send-policy` delivers, and PostgreSQL.
+ * The other two are numbered: a served file that a team shares, and PostgreSQL.
  */
-export type PolicyKind = 'served' | 'copy' | 'foreign' | 'sent' | 'database';
+export type PolicyKind = 'served' | 'copy' | 'foreign' | 'shared' | 'database';
 
 export interface Policy {
   readonly revision?: number;
@@ -36,7 +35,6 @@ export function writePolicy(path: string, policy: unknown): void {
   renameSync(`${path}.new`, path);
 }
 
-const SEND_POLICY = join(import.meta.dirname, '../../../../deploy/policy/send-policy');
 const DAY_MS = 86_400_000;
 const LOOPBACK_NAME = { oid: '2.5.29.17', value: Buffer.from('300687047f000001', 'hex') };
 
@@ -51,7 +49,7 @@ export class Policies {
   readonly kind: PolicyKind;
   /** A path, or the URL of the database. */
   readonly served: string;
-  /** It is `served`, unless the kind is `copy` or `sent`. */
+  /** It is `served`, unless the kind is `copy`. */
   readonly own: string;
   /** The last version from which both files descend. A person knows it from memory or from git. */
   readonly #common: string;
@@ -72,11 +70,11 @@ export class Policies {
     this.kind = kind;
     this.database = database;
     this.served = database?.url() ?? join(kind === 'served' ? workstation : elsewhere, 'policy.json');
-    this.own = kind === 'copy' || kind === 'sent' ? join(workstation, 'policy.json') : this.served;
+    this.own = kind === 'copy' ? join(workstation, 'policy.json') : this.served;
     this.#common = join(elsewhere, 'common.json');
     this.#port = port;
     // The commands number an empty policy.
-    if (kind === 'sent') for (const path of [this.own, this.served]) writePolicy(path, {});
+    if (kind === 'shared') writePolicy(this.served, {});
     else if (kind !== 'database') for (const path of this.all) writePolicy(path, { kms: {}, chainId: 1 });
     if (!hasTls) return;
     const pem = (name: string): string => join(elsewhere, `policy-${name}.pem`);
@@ -114,12 +112,12 @@ export class Policies {
     return newest === undefined ? readPolicy(this.served) : JSON.parse(newest);
   }
 
-  get master(): Policy {
+  get named(): Policy {
     return this.own === this.served ? this.inForce : readPolicy(this.own);
   }
 
   get differ(): boolean {
-    return !isDeepStrictEqual(this.master, this.inForce);
+    return !isDeepStrictEqual(this.named, this.inForce);
   }
 
   get isRunning(): boolean {
@@ -153,55 +151,26 @@ export class Policies {
     return true;
   }
 
-  /** Puts the workstation's file in force. Only `send-policy` looks at the other. */
+  /** Puts the workstation's file in force. */
   deliver(): void {
-    if (this.kind === 'database') return;
-    if (this.kind === 'sent') return void (this.send(this.own) || this.merge());
+    if (this.kind !== 'copy') return;
     const policy = readPolicy(this.own);
     for (const path of this.all) writePolicy(path, policy);
   }
 
-  /** False if `send-policy` refuses. */
-  send(master: string): boolean {
-    // A file with an old mistake is sent, and ends with status 1.
-    return spawnSync(SEND_POLICY, [master, this.served], { encoding: 'utf8' }).stdout.includes(`equals ${master}.`);
-  }
-
   merge(): void {
-    if (this.kind === 'sent') return this.#mergeNumbered();
     if (this.kind !== 'copy') return;
     writePolicy(this.own, merged(readPolicy(this.#common), readPolicy(this.own), this.inForce));
     this.deliver();
   }
 
-  /** As `send-policy` advises. Its record is the version from which both files descend. */
-  #mergeNumbered(): void {
-    const [own, served] = [this.master, this.inForce];
-    const [record] = globSync(`${this.own}.sent-*[0-9]`);
-    // Nothing was sent yet, so the service still has its empty file.
-    if (record === undefined) return void this.send(this.own);
-    const revision = Math.max(own.revision ?? 0, served.revision ?? 0) + 1;
-    const isOlder = (served.revision ?? 0) < (readPolicy(record).revision ?? 0);
-    writePolicy(this.own, {
-      ...(isOlder ? own : (merged(readPolicy(record), own, served) as Policy)),
-      revision,
-      lineage: undefined,
-    });
-    writeFileSync(record, readFileSync(this.served));
-    if (!this.send(this.own)) throw new Error('send-policy refuses the merged file');
-  }
-
-  /** @returns a function that takes the store back to this moment, and with `isWhole` the master and its record too */
-  snapshot(isWhole = false): () => void {
+  /** @returns a function that takes the store back to this moment */
+  snapshot(): () => void {
     const { database } = this;
     const dump = database?.dump();
     if (database && dump) return () => void database.sql(dump);
-    const files = [this.served, ...(isWhole ? globSync(`${this.own}*`) : [])].map(
-      (path) => [path, readFileSync(path)] as const,
-    );
-    return () => {
-      for (const [path, content] of files) writeFileSync(path, content);
-    };
+    const content = readFileSync(this.served);
+    return () => writeFileSync(this.served, content);
   }
 
   /** Gives the workstation an earlier version of the file. */

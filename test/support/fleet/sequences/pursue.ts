@@ -14,7 +14,6 @@ export interface World {
 export interface Pursuit {
   /** The arguments of a later command of the same procedure. The operator stops when that is advised. */
   readonly until?: string;
-  readonly forgetsStays?: boolean;
 }
 
 const MAX_COMMANDS = 25;
@@ -24,12 +23,12 @@ const PATIENCE_MS = 3_000;
 /** Runs `dstack fleet <wanted>` until it succeeds. @returns the replicas that were left out */
 export async function pursue(world: World, wanted: string, pursuit: Pursuit = {}): Promise<ReadonlySet<string>> {
   const { site } = world;
-  const { until, forgetsStays = false } = pursuit;
+  const { until } = pursuit;
   const [pending, without, met] = [[wanted], new Set<string>(), new Set<string>()];
   let hasWaited = false;
   for (let count = 0; pending.length > 0; count++) {
     const command = String(pending.at(-1));
-    const errand = { site, words: command.split(' '), without, forgetsStays };
+    const errand = { site, words: command.split(' '), without };
     const { status, findings, output } = await attempt(world, errand);
     if (status === 0) {
       pending.pop();
@@ -86,7 +85,7 @@ async function follow(
   findings: readonly Finding[],
 ): Promise<'nothing' | 'changed' | { readonly next: string }> {
   const isDeployment = ({ remedy, code }: Finding): boolean =>
-    remedy === 'start' || code === 'ALLOW_KMS' || code === 'POLICY_UNDELIVERED';
+    remedy === 'start' || code === 'ALLOW_KMS' || code === 'POLICY_DIFFERS';
   let result: 'nothing' | 'changed' = 'nothing';
   for (const finding of findings) {
     if (result === 'changed' && !isDeployment(finding)) break;
@@ -129,7 +128,7 @@ function stateOf({ site, without }: Errand): string {
   return JSON.stringify([
     [state.listed, state.shift, state.acknowledged, [...without], site.recorded('machines'), site.verifiedRoots],
     [...host.machines.values()].map(({ name, shift }) => [name, shift, host.isRunning(name), host.hasKeys(name)]),
-    [network.detours, policies.isRunning, policies.inForce, policies.master],
+    [network.detours, policies.isRunning, policies.inForce, policies.named],
     [policies.certificateEndsSoon, policies.isMountedAlone],
   ]);
 }

@@ -1,5 +1,5 @@
 // Carries out the remedies that name no command. None of them looks at the text of a finding.
-import { cpSync, readFileSync, rmSync } from 'node:fs';
+import { readFileSync, rmSync } from 'node:fs';
 import { resolve } from 'node:path';
 import { aggregatedMeasurement } from '../../../../src/attestation/wire/aggregated-measurement.js';
 import { hex } from '../../../../src/lib/encoding/hex.js';
@@ -19,8 +19,6 @@ export interface Errand {
   /** The arguments of `dstack fleet` that gave the finding. */
   readonly words: readonly string[];
   readonly without: Set<string>;
-  /** True for an operator who registers a root, and overlooks the stays. */
-  readonly forgetsStays: boolean;
 }
 
 type Remedy = (errand: Errand, finding: Finding) => Promise<unknown> | unknown;
@@ -100,38 +98,17 @@ const POLICY_EDITS: Readonly<Record<string, Remedy>> = {
     const measurement = String(site.host.machines.get(subject)?.measurement);
     if (isAllowed(site, measurement)) await site.editPolicy(`revoke-kms --measurement ${measurement}`);
   },
-  async REGISTER_ROOT({ site, forgetsStays }) {
+  async REGISTER_ROOT({ site }) {
     const epoch = registered(site);
     if (site.rootFiles[epoch] === undefined) return;
     await site.editPolicy(registration(site, epoch, site.policies.inForce.kms?.mrAggregated ?? []));
-    if (epoch > 0 && !forgetsStays) await site.editPolicy('stay');
   },
-  WITHDRAW_ROOT: ({ site }) => isPending(site) && site.editPolicy(`withdraw-root --root-epoch ${registered(site) - 1}`),
   ACTIVATE_ROOT: ({ site }) => isPending(site) && site.editPolicy(`activate-root --root-epoch ${registered(site) - 1}`),
   /** With a subject, it is about a new app epoch, which that application is known to survive. */
   APPLICATIONS_STRANDED: ({ site, words }, { subject }) =>
     subject === '' ? letStay(site) : site.editPolicy(`app-epoch ${appAndNumber(words)}`),
   APPLICATIONS_UNKNOWN: ({ site }) => letStay(site),
   APPLICATIONS_ON_LEAKED_ROOT: ({ site }) => site.editPolicy('move --all'),
-  SET_APP_EPOCH: ({ site, words }) => site.editPolicy(`app-epoch ${appAndNumber(words)}`),
-  MARK_APP_LEAK: ({ site, words }) => site.editPolicy(`leaked ${appAndNumber(words)}`),
-  /** It is one edit, so it is drafted in another file. */
-  async REPLACE_LEAKED_ROOT({ site }) {
-    const { policies, host, state, rootFiles } = site;
-    const [draft, epoch] = [`${policies.served}.draft`, rootFiles.length - 1];
-    if (policies.inForce.currentRootEpoch === epoch) return;
-    cpSync(policies.served, draft);
-    const kept = state.listed.map((name) => host.machines.get(name)?.measurement);
-    const old = policies.inForce.kms?.mrAggregated?.filter((one) => !kept.includes(one)) ?? [];
-    for (const command of [
-      ...old.map((one) => `revoke-kms --measurement ${one}`),
-      'move --all',
-      registration(site, epoch, kept),
-      `activate-root --root-epoch ${epoch}`,
-    ])
-      await site.editPolicy(command, [draft]);
-    writePolicy(policies.served, readPolicy(draft));
-  },
 };
 
 /** The maker of a root may be lost and revoked before the operator gets to this step. */

@@ -96,8 +96,9 @@ export class Site {
       'audit.segment_mib = 1',
     );
     site.state.head = kind.policy === 'foreign' ? file.replace(/^policy = .*/m, '') : file;
+    if (kind.policy === 'shared' || database)
+      site.state.head = file.replace('"policy.json"', `"${site.policies.served}"`);
     if (database === undefined) return site;
-    site.state.head = file.replace('"policy.json"', `"${database.url()}"`);
     writePolicy(site.path('first.json'), {});
     await site.editPolicy('import first.json');
     return site;
@@ -210,12 +211,12 @@ export class Site {
 
   /** Runs `dstack policy …` on those files. */
   async editPolicy(command: string, files = this.policies.all): Promise<void> {
-    const places = files.flatMap((file, at) => [at === 0 ? '--policy' : '--copy', file]);
-    const { status, stdout, stderr } = await this.run(['policy', ...command.split(' '), ...places]);
-    this.trace.push(`    policy ${command} -> ${status}`);
-    // An edit is written beside a mistake that was made by hand, and ends with status 1.
-    const isWritten = status === 0 || stdout.includes(`mistake in the file: apps.${HAND_MADE}`);
-    if (!isWritten) throw new Error(`policy ${command} has failed:\n${stdout}${stderr}`);
-    if (this.kind.policy === 'sent' && files.includes(this.policies.own)) this.policies.deliver();
+    for (const file of files) {
+      const { status, stdout, stderr } = await this.run(['policy', ...command.split(' '), '--policy', file]);
+      this.trace.push(`    policy ${command} -> ${status}`);
+      // An edit is written beside a mistake that was made by hand, and a revocation although a replica does not show it.
+      const isWritten = status === 0 || status === 4 || stdout.includes(`mistake in the file: apps.${HAND_MADE}`);
+      if (!isWritten) throw new Error(`policy ${command} has failed:\n${stdout}${stderr}`);
+    }
   }
 }

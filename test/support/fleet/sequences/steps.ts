@@ -182,9 +182,9 @@ const TASKS = {
     }
     await shutDownRetired(world);
   },
-  prepareRoot(world: World, stays: 'with stays' | 'without stays') {
+  prepareRoot(world: World) {
     world.site.copyKeys();
-    return pursue(world, 'rotate', { until: 'rotate --activate', forgetsStays: stays === 'without stays' });
+    return pursue(world, 'rotate', { until: 'rotate --activate' });
   },
   activateRoot: (world: World) => pursue(world, 'rotate --activate'),
   /** Ends all stays. The application without a pin encrypts its data again. */
@@ -220,16 +220,10 @@ const TASKS = {
   activateAfterLeak: (world: World) =>
     pursue(world, 'rotate --leaked --activate', { until: 'rotate --leaked --revoke' }),
   async revokeAfterLeak(world: World) {
-    const { site, oracle } = world;
     await TASKS.allowNewVersions(world);
-    if (site.kind.policy === 'foreign')
-      for (const version of oracle.truth.versions.filter(({ state }) => state === 'leaked')) {
-        await site.editPolicy(`revoke --compose-hash ${version.hash}`);
-        version.state = 'revoked';
-      }
-    await pursue(world, `rotate --leaked ${site.kind.policy === 'foreign' ? '--activate' : '--revoke'}`);
+    await pursue(world, 'rotate --leaked --revoke');
     await shutDownRetired(world);
-    await oracle.storeData();
+    await world.oracle.storeData();
   },
 };
 

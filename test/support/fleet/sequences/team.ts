@@ -19,7 +19,7 @@ export async function allowVersion({ site, oracle: { truth } }: World, appId: st
 }
 
 export const TEAM = {
-  /** A pipeline has no copy of the master, so it edits what is served. */
+  /** A pipeline edits what is served. */
   async deploy(world: World) {
     const command = await allowVersion(world, PINNED, [world.site.policies.served]);
     // Its owners repeat it if the recovery from a restore undoes it.
@@ -39,29 +39,28 @@ export const TEAM = {
     site.trace.push(`    ${words.join(' ')} -> ${status}`);
     expect(await oracle.servingRevoked(), 'a leaked version gets keys again').toEqual([]);
   },
-  /** The operator edits the master, and sends nothing. */
-  async editMaster({ site }: World, times: number) {
+  /** Edits that decide nothing, and raise the revision. */
+  async raiseRevision({ site }: World, times: number) {
     for (let count = 0; count < times; count++) {
       const words = ['policy', 'allow', '--os-image', String(count).repeat(64), '--policy', site.policies.own];
       expect(await site.run(words)).toMatchObject({ status: 0 });
     }
   },
   shareFolder: ({ site }: World) => cpSync(site.folder, site.colleague, { recursive: true, preserveTimestamps: true }),
-  /** The colleague's folder is outdated. They read no advice, and send their file after each command. */
+  /** The colleague's folder is outdated. They read no advice. */
   async actAsColleague({ site, oracle }: World, task: 'apply' | 'rotate') {
     for (const command of task === 'apply'
       ? ['apply', 'apply']
       : ['rotate', 'rotate', 'rotate --activate', 'rotate --activate']) {
       const { status } = await site.run(['fleet', ...command.split(' ')], site.state.token, site.colleague);
       site.trace.push(`  colleague: fleet ${command} -> ${status}`);
-      if (site.kind.policy === 'sent') site.policies.send(join(site.colleague, 'policy.json'));
     }
     const retired = site.recorded('retired').map((name) => site.host.machines.get(name)?.measurement);
     expect(site.policies.inForce.kms?.mrAggregated?.filter((one) => retired.includes(one))).toEqual([]);
     await oracle.assertServing(site.state.listed);
   },
-  /** A version is revoked, and the policy is restored from before that. A file's master is lost only with `everything`. */
-  async restorePolicy(world: World, what: 'service' | 'everything', who: 'all see' | 'one misses') {
+  /** A version is revoked, and the policy is restored from before that. */
+  async restorePolicy(world: World, who: 'all see' | 'one misses') {
     const { site, oracle } = world;
     const { host, policies, state } = site;
     const version = oracle.truth.versions.find((one) => one.appId === PINNED && one.state === 'allowed');
@@ -69,7 +68,7 @@ export const TEAM = {
     const absent = who === 'one misses' ? state.listed.slice(1, 2) : [];
     const witnesses = state.listed.filter((name) => !absent.includes(name));
     for (const name of absent) await host.stop(name);
-    const restore = policies.snapshot(what === 'everything');
+    const restore = policies.snapshot();
     const revocation = `revoke --compose-hash ${version.hash}`;
     const edits = [await allowVersion(world, PINNED), revocation];
     await site.editPolicy(revocation);
@@ -79,7 +78,7 @@ export const TEAM = {
 
     await policies.stop();
     restore();
-    state.lostEdits = what === 'service' && site.kind.policy === 'sent' ? [] : edits;
+    state.lostEdits = edits;
     await policies.start();
     for (const name of absent) await host.boot(name);
     const { status, stdout } = await site.run(['fleet', 'status', '--json']);
