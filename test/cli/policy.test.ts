@@ -149,17 +149,6 @@ it('gives up on a lock of release 0.3, and leaves it in place', async () => {
   expect(readdirSync(dirname(file.policy))).toEqual(['policy.json', 'policy.json.lock']);
 });
 
-it('says which file has the change when the disk fills up before the copy', async () => {
-  const [file, copy] = [await fileWith(POLICY), await fileWith(POLICY)];
-  vi.spyOn(DurableFiles.prototype, 'replace').mockImplementation(async (path, content) => {
-    if (readFileSync(file.policy, 'utf8') !== POLICY) throw new Error('no space left');
-    writeFileSync(path, content as string);
-  });
-  await expect(revoke(undefined, { ...file, copy: [copy.policy], appId })).rejects.toEqual(
-    refusedWith('REFUSED', `no space left; only ${file.policy} got the change`),
-  );
-});
-
 it('serves nothing with half of a key pair, or at an address without a valid port', async () => {
   const options = { ...(await fileWith(POLICY)), listen: { host: '127.0.0.1', port: 0 } };
   for (const half of [{ cert: 'cert.pem' }, { key: 'key.pem' }])

@@ -4,9 +4,9 @@ import { dirname, join } from 'node:path';
 import { afterAll, expect, it, vi } from 'vitest';
 import { attestedPair, machineOf } from '../../../src/cli/dev/clients.js';
 import { hex } from '../../../src/lib/encoding/hex.js';
-import { dstack } from '../../support/bin/run-dstack.js';
 import { APP, Operator } from '../../support/fleet/operator.js';
 import { startPractice } from '../../support/fleet/practice.js';
+import { policyCommand } from '../../support/policy-database.js';
 import { type ClientIdentity, TlsClient } from '../../support/tls-client.js';
 
 vi.setConfig({ testTimeout: 300_000 });
@@ -19,13 +19,8 @@ const version = (number: number): string => `0${number}`.repeat(32);
 const KEY = /^[0-9a-f]{64}$/;
 const SETTLED = { timeout: 30_000 };
 
-async function edit(file: string, command: string, expected = 0): Promise<string> {
-  const { status, stdout, stderr } = await dstack(['policy', ...command.split(' '), '--policy', file], {
-    cwd: practice.directory,
-  });
-  expect(status, stdout + stderr).toBe(expected);
-  return stdout + stderr;
-}
+const edit = (file: string, command: string, expected = 0): Promise<string> =>
+  policyCommand(`${command} --policy ${file}`, { cwd: practice.directory }, expected);
 
 const allow = (file: string, number: number): Promise<string> =>
   edit(

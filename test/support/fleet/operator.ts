@@ -88,7 +88,8 @@ export class Operator {
 
   async editPolicy(command: string): Promise<void> {
     const { status, stderr } = await dstack(['policy', ...command.split(' '), '--policy', this.practice.policyFile]);
-    expect(status, stderr).toBe(0);
+    // A revocation is saved with status 4 while a replica is down.
+    expect([0, 4], stderr).toContain(status);
   }
 
   allowApp(): Promise<void> {
