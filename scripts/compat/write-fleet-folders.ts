@@ -63,7 +63,7 @@ async function writeProductionFolder(release: Checkout): Promise<void> {
   const guide = release.read('docs/guides/sev-snp.md').split('Minimum firmware\n')[1] ?? '';
   writeFileSync('production/snp-minimum.json', /```json.*\n([^]*?)```/.exec(guide)?.[1] ?? '');
   const file = `version = 1
-policy = ["policy.json"]
+policy = "policy.json"
 
 [machine]
 image = "registry.example.com/dstack-kms@sha256:${'d1'.repeat(32)}"

@@ -241,7 +241,7 @@ const PARTS: Readonly<Record<string, readonly Row[]>> = {
     },
     {
       codes: ['POLICY_NOT_CHECKED'],
-      text: 'The commands cannot read what a contract or a third-party service allows. Check it yourself, and give `--without policy` to `status`, and to the last step after a leak.',
+      text: 'The commands cannot read what a contract or a third-party service allows. Check it yourself, and give `--without policy` to `status`. On a chain, give it to the last step after a leak too.',
     },
     {
       codes: ['NO_ADMIN_PORT', 'LOG_NOT_SAVED', 'ROOT_NOT_FETCHED'],

@@ -4,7 +4,6 @@ import { expect, it, vi } from 'vitest';
 import { allow, listPolicy, revoke } from '../../src/cli/policy/command.js';
 import { policyCommand } from '../../src/cli/policy/definition.js';
 import { servePolicy } from '../../src/cli/policy/serve.js';
-import { DurableFiles } from '../../src/lib/files/durable-files.js';
 import { scratch } from '../support/native/addon.js';
 import { refusedWith } from '../support/refused-with.js';
 

@@ -25,7 +25,7 @@ export async function practiceFile(directory: string, policyUrl: string, issuer:
     return `{ name = "${name}", recipient = "${await identityToRecipient(identity)}" }`;
   };
   return `# A fleet for practice (docs/reference/fleet-file.md). Edit it as you would a real one.
-policy = ["policy.json"]
+policy = "policy.json"
 
 [machine]
 simulated = true

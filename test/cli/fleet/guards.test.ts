@@ -91,13 +91,18 @@ it('backs up for nobody but the holders of the file', async () => {
 it('raises no app epoch while a revocation has not reached the replicas', async () => {
   writeFileSync(path('copy.json'), readFileSync(practice.policyFile, 'utf8').replace(APP.composeHash, 'ab'.repeat(32)));
   editForThisTest('policy.json', 'copy.json');
-  expect(await operator.run(`rotate --app ${APP.appId} --to 1`, 1)).toContain('differs from the policy in force on a');
+  expect(await operator.run(`rotate --app ${APP.appId} --to 1`, 4)).toContain('differs from the policy in force on a');
   expect(readFileSync(path('copy.json'), 'utf8')).not.toContain('currentAppEpoch');
 });
 
-it('prints the change for a policy that it cannot edit, and waits for it', async () => {
+it('rotates nothing under a policy service whose policy it cannot read', async () => {
   editForThisTest(/^policy = .*/m, '');
-  expect(await operator.run('rotate --activate', 4)).toContain('Change the policy: activate root epoch 1');
+  for (const options of ['--activate', '--leaked', `--app ${APP.appId} --to 1`])
+    expect(await operator.run(`rotate ${options}`, 1)).toContain('rotation-by-hand.md');
+  await operator.run('apply');
+});
+
+it('finishes an activation that was made by hand', async () => {
   await operator.editPolicy('activate-root --root-epoch 1');
   await operator.runTwice('rotate --activate');
 });

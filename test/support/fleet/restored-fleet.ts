@@ -47,7 +47,8 @@ export async function restoredFleet(practice: Practice, served: string) {
   const health = () => Promise.all(instances.map(async ({ url }) => (await fetch(`${url}/health`)).json()));
   const editOf = (policy: string, composeHash: string) => ({ policy, json: true, appId: APP.appId, composeHash });
   const shell = (script: string) => {
-    const dstack = `dstack() { ${quoted(process.execPath)} ${quoted(DSTACK)} "$@"; }`;
+    // A revocation is saved with status 4 while the replica gets no policy.
+    const dstack = `dstack() { ${quoted(process.execPath)} ${quoted(DSTACK)} "$@" || [ $? = 4 ]; }`;
     return promisify(execFile)('sh', ['-ec', `${dstack}\n${script}`], { cwd: directory });
   };
   let images = 0;
