@@ -21,8 +21,8 @@ import { returnedValues } from './machines/returned-values.js';
 import { rotateApp } from './rotation/rotate-app.js';
 import { rotateLeakedApp } from './leak/rotate-leaked-app.js';
 import { revokeAfterLeak, rotateAfterLeak } from './leak/rotate-leaked.js';
-import { isOnChain } from './policy/policy-steps.js';
-import { refusalOfOtherPolicy, rotateRoot } from './rotation/rotate-root.js';
+import { demandCheckablePolicy } from './rotation/checkable-policy.js';
+import { rotateRoot } from './rotation/rotate-root.js';
 import { refused, type Run, warn } from './run.js';
 import { migrateAppEpochs } from './state/app-epochs.js';
 import { status } from './status.js';
@@ -61,8 +61,8 @@ export function backupFleet(options: FleetOptions, say: Run['say']): Promise<Com
 
 export async function rotateFleet(options: RotateOptions, say: Run['say']): Promise<CommandResult> {
   const rotate = chooseRotation(options);
-  return runLocked(options, say, (run) => {
-    if (run.fleet.policy === null && !isOnChain(run.fleet)) throw refusalOfOtherPolicy(run.fleet);
+  return runLocked(options, say, async (run) => {
+    await demandCheckablePolicy(run);
     return rotate(run);
   });
 }

@@ -108,7 +108,7 @@ it('does not undo a revocation that was made at the service', async () => {
   expect(await operator.run('status', 1)).toContain('differs from the policy in force');
   practice.addReplicas('c', 'e');
   await refuses('apply', DIFFERS, 4);
-  await revoke(own, 9);
+  await revoke(own, 9, 4);
   expect(await operator.run('apply', 4)).toMatch(/allow the KMS c.*must read/s);
   bring();
   expect(await operator.run('apply', 4)).toMatch(/allow the KMS e.*Deploy c/s);

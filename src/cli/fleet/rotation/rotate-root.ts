@@ -2,7 +2,6 @@
 // makes it current. An application is stranded if it would lose its keys at that activation.
 import { Admin } from '../../../../gen/dstack/kms/v1/admin_pb.js';
 import type { PolicyParts } from '../../../kms/policy/file/policy-format.js';
-import type { CommandError } from '../../../lib/errors/command-error.js';
 import { stayAll } from '../../policy/changes.js';
 import { ensureBackup } from '../backup/backup.js';
 import { listsOf, type NextLists } from '../policy/chain-lists.js';
@@ -77,7 +76,6 @@ export async function fleetForRotation(run: Run): Promise<readonly Administered[
   const { fleet } = run;
   const picture = await observe(run);
   const replicas = wholeFleetIn(picture);
-  if (!isOnChain(fleet) && replicas.some(({ policyDigest }) => policyDigest === '')) throw refusalOfOtherPolicy(fleet);
   const notRetiredFindings = judge(picture).filter(
     ({ code, subject }) => code === 'NOT_RETIRED' && !run.without.includes(subject),
   );
@@ -91,14 +89,6 @@ export async function fleetForRotation(run: Run): Promise<readonly Administered[
     behind: () => namesOfReplicasWhere(run, isUnregistered),
   });
   return wholeFleet(run);
-}
-
-/** Another party's policy service shows neither what it allows nor whether a change is in force. */
-export function refusalOfOtherPolicy({ path }: FleetFile): CommandError {
-  return refused(
-    `nothing was rotated, since this command needs a policy that it can check: a contract, or the database or file of \`dstack policy serve\`, named in \`policy\` of ${path}.`,
-    'Under a third-party policy service, follow docs/reference/rotation-by-hand.md.',
-  );
 }
 
 /** Asks the replicas again, and names those that match. */
