@@ -258,9 +258,10 @@ describe('rotate', () => {
     await refuses(rotateApp(withPolicy({}), APP, undefined), `the policy has no application ${APP}`);
     await refuses(rotateApp(run(), APP, 1), `may strand ${APP}`);
     answers.GetSealedEnvPubKey = ok({ ...sealingKey(1), leak_notice: '00'.repeat(36), leaked: true });
-    await refuses(rotateLeakedApp(run(), APP, 1), 'did not get the whole audit log of kms-a');
+    const marked = withPolicy({ apps: { [APP]: { currentAppEpoch: 1, leak: { appEpoch: 0, composeHashes: [] } } } });
+    await refuses(rotateLeakedApp(marked, APP, 1), 'did not get the whole audit log of kms-a');
     await keepJson(at(`leak-${APP}.json`), { appEpoch: 1 });
-    await refuses(rotateLeakedApp(run(), APP, 1), 'the thief may have it: repeat this command with --leaked --to 2');
+    await refuses(rotateLeakedApp(marked, APP, 1), 'the thief may have it: repeat this command with --leaked --to 2');
   });
 
   it('counts a guest with an older boot flow until the policy refuses its image', async () => {
