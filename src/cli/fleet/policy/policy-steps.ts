@@ -44,7 +44,7 @@ export async function changePolicy(run: Run, step: PolicyStep): Promise<void> {
     return policy.text !== before;
   };
   if (fleet.policy !== null && isChangedByEdit(await loadPolicy(fleet.policy))) {
-    const warning = await demandPolicyInForce(run);
+    const { warning } = await demandPolicyInForce(run);
     if (warning !== null) say(warning);
     say(`Changing the policy: ${changeInWords}.`);
     await editPolicy(fleet.policy, edit);
@@ -70,7 +70,7 @@ export async function askForPolicyChange(
   const { fleet } = run;
   const place = fleet.policy;
   if (place === null) return finding(step.code, step.subject, [...instructions(fleet, step), ...moreLines]);
-  const isCompared = (await demandPolicyInForce(run)) === null;
+  const { isCompared } = await demandPolicyInForce(run);
   const check = `The ${hasDatabase(fleet) ? 'database' : 'file'} has this change: ${step.order}. Check that the policy service runs, and reads ${place}.`;
   if (hasDatabase(fleet) || isCompared) return finding('POLICY_SILENT', place, [check, ...moreLines]);
   const merge = `If the service reads another file, first fetch that, since no replica shows it and ${place} was not compared with it. ${mergeAdvice(place)}`;

@@ -139,16 +139,23 @@ export function wholeFleetIn(picture: Picture): WholeFleet {
   throw new Stopped('UNAVAILABLE', faults, heading);
 }
 
+interface PolicyComparison {
+  /** False if no replica shows a policy to compare with. */
+  readonly isCompared: boolean;
+  /** If the policy was not compared, the caller prints this warning before it edits the policy. */
+  readonly warning: string | null;
+}
+
 /**
  * Checks that the policy which fleet.toml names is the one in force.
- * @returns a warning to print before an edit, if no replica shows a policy to compare with
  * @throws PersonMustAct while the replicas decide by another policy than the file; Stopped for any other fault
  */
-export async function demandPolicyInForce(run: Run): Promise<string | null> {
+export async function demandPolicyInForce(run: Run): Promise<PolicyComparison> {
   const picture = await demand(run, ['policy in force']);
-  // A fleet that has never served a root has no policy in force yet.
-  if (replicasShowingPolicy(picture).length > 0 || picture.newestServed < 0) return null;
-  return `Warning: no replica shows the policy in force, so ${run.fleet.policy} was not compared with it. The command goes on.`;
+  if (replicasShowingPolicy(picture).length > 0) return { isCompared: true, warning: null };
+  const warning = `Warning: no replica shows the policy in force, so ${run.fleet.policy} was not compared with it. The command goes on.`;
+  // A fleet that has never served a root has no policy in force yet, and needs no warning.
+  return { isCompared: false, warning: picture.newestServed >= 0 ? warning : null };
 }
 
 /** The texts of the findings about what could not be checked, to be printed at the end of a command. */
