@@ -10,6 +10,7 @@ const CHECKS: Readonly<Record<string, string>> = {
   // The baseline is the schema of the last release; scripts/compat/record.ts updates it.
   proto: 'buf lint && buf format --diff --exit-code && buf breaking --exclude-imports --against proto/baseline.binpb',
   imports: 'node scripts/check-imports.ts',
+  advice: 'node scripts/check-measured-advice.ts',
   unused: 'knip --production --no-progress --no-config-hints --no-tag-hints',
   size: 'node scripts/check-file-size.mjs',
   tests: 'node scripts/check-test-layout.mjs',

@@ -1,6 +1,7 @@
 // The reasons of refusals. No service needs their explanations, so those are in reasons/ and in no build.
 import { assertListedOnce, codes, type Page, table } from './page.js';
 import { COLLATERAL } from './reasons/collateral.js';
+import { diagnosticsTable } from './reasons/diagnostics.js';
 import { GPUS } from './reasons/gpus.js';
 import { LOCAL } from './reasons/local.js';
 import { POLICY } from './reasons/policy.js';
@@ -25,5 +26,5 @@ const tableOf = (rows: readonly Row[]): string =>
 
 export const page: Page = {
   path: 'docs/reference/refusals.md',
-  parts: Object.fromEntries(parts.map(([name, rows]) => [name, tableOf(rows)])),
+  parts: { ...Object.fromEntries(parts.map(([name, rows]) => [name, tableOf(rows)])), diagnostics: diagnosticsTable },
 };

@@ -1,6 +1,7 @@
 import { DstackError as ClientError } from '../../sdk/typescript/src/index.js';
 import { printable, printableJson } from '../lib/encoding/printable.js';
 import { CommandError } from '../lib/errors/command-error.js';
+import { withRemedies } from './remedies.js';
 
 /** 0 done, 1 refused, 2 used wrongly, 3 no service answers, 4 a person must act. */
 export type ExitStatus = 0 | 1 | 2 | 3 | 4;
@@ -29,7 +30,10 @@ export interface CommandResult {
   readonly status?: ExitStatus;
 }
 
-/** Runs a command and prints its result, or the reason why there is none; with `json`, one object either way. */
+/**
+ * Runs a command and prints its result, or the reason why there is none; with `json`, one object either way. Text for
+ * people has remedies in place of diagnostics.
+ */
 export async function printResult(
   output: CommandOutput,
   json: boolean,
@@ -39,14 +43,14 @@ export async function printResult(
     const { text, json: value, bytes, warnings = [], status = 0 } = await run();
     if (json) output.out(printableJson(value));
     else if (bytes !== undefined && !output.isTerminal) output.write(bytes);
-    else for (const line of text) output.out(printable(line));
-    if (!json) for (const line of warnings) output.err(printable(line));
+    else for (const line of text) output.out(printable(withRemedies(line)));
+    if (!json) for (const line of warnings) output.err(printable(withRemedies(line)));
     return status;
   } catch (error) {
     if (!(error instanceof CommandError || error instanceof ClientError)) throw error;
     const more = 'findings' in error ? { findings: error.findings } : {};
     if (json) output.out(printableJson({ error: error.message, code: error.code, ...more }));
-    for (const line of `dstack: ${error.message}`.split('\n')) output.err(printable(line));
+    for (const line of `dstack: ${withRemedies(error.message)}`.split('\n')) output.err(printable(line));
     return STATUS[error.code] ?? 1;
   }
 }

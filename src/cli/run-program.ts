@@ -17,9 +17,10 @@ export async function runProgram(program: Command): Promise<void> {
   } catch (error) {
     const { LogDestination } = await import('../daemon/log-destination.js');
     const { openStandardError } = await import('../daemon/standard-error.js');
+    const { withRemedies } = await import('./remedies.js');
     const stderr = new LogDestination(openStandardError());
     // The reason may quote a peer.
-    const reason = messageChain(error).replace(/[^\n\t]+/g, printable);
+    const reason = withRemedies(messageChain(error)).replace(/[^\n\t]+/g, printable);
     stderr.write(`${program.name()}: ${reason}\n`);
     stderr.end();
     // Exit status 2, as for any command with missing arguments.

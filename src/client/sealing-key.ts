@@ -6,6 +6,7 @@ import { equalBytes, uint32, uint64 } from '../lib/encoding/bytes.js';
 import { hex } from '../lib/encoding/hex.js';
 import type { Fields, PublicKeyResponse, SealedEnvPubKeyResponse } from './messages.js';
 import { KmsClientError } from '../lib/errors/kms-client-error.js';
+import { diagnosed } from '../lib/errors/diagnostic.js';
 import { epochsOf } from './app-keys.js';
 import { openPinnedCall } from './pinned-call.js';
 
@@ -25,13 +26,13 @@ const MAX_AGE_SECONDS = 300;
 const MAX_SKEW_SECONDS = 60;
 
 const REFUSALS = [
-  [
-    'leaked',
-    'the pinned root has leaked, or this app epoch has: the operator of the KMS sees which with `dstack kms epochs`. Seal once it is replaced, and pin the new root if there is one',
-  ],
+  ['leaked', diagnosed('the pinned root has leaked, or this app epoch has', 'SEALING_KEY_LEAKED')],
   [
     'superseded',
-    'another replica has served a later app epoch than the policy of this one names: try again, and if this lasts, have the operator of the KMS run `dstack kms epochs`',
+    diagnosed(
+      'another replica has served a later app epoch than the policy of this one names',
+      'SEALING_KEY_SUPERSEDED',
+    ),
   ],
 ] as const;
 const UNCOMPARED =

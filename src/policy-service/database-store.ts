@@ -7,7 +7,7 @@ import {
   goesBack,
   lackOf,
   NO_REVISION,
-  recoveryAdvice,
+  withLostRevision,
   type Revision,
   revisionOf,
 } from '../kms/authorization/revision.js';
@@ -152,7 +152,7 @@ export class DatabaseStore implements PolicyStore {
   #noPolicy(): PolicyError {
     const missed = (this.#missed = this.#stray ?? this.#served);
     if (missed.number === 0) return new PolicyError('BACKEND_UNAVAILABLE', NO_POLICY_YET);
-    const text = `the policy database ${lackOf(missed, NO_REVISION)}. ${recoveryAdvice(missed)}`;
+    const text = withLostRevision(`the policy database ${lackOf(missed, NO_REVISION)}`, missed);
     return new TableLost('BACKEND_UNAVAILABLE', text);
   }
 
@@ -165,7 +165,7 @@ export class DatabaseStore implements PolicyStore {
     const refused = (reading: PolicyError): Loaded => ({ id, reading, hasMistakes: false });
     const lacks = (missed: Revision): Loaded => {
       this.#missed = missed;
-      const text = `the policy database ${lackOf(missed, revision)}. ${recoveryAdvice(missed)}`;
+      const text = withLostRevision(`the policy database ${lackOf(missed, revision)}`, missed);
       return refused(new PolicyWentBack('BACKEND_ANSWER_INVALID', text));
     };
     const lostStray = this.#stray !== null && !isInTable(this.#stray) ? this.#stray : null;

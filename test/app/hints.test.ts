@@ -156,7 +156,7 @@ it('the KMS tells its state, before and after onboarding', async () => {
   expect(String((await once(session, 'goaway'))[2])).toContain(finished);
   session.destroy();
   await check(`https://127.0.0.1:${port}`, [
-    ['POST /prpc/Onboard.Bootstrap?json', 400, 'dstack dev --onboard'],
+    ['POST /prpc/Onboard.Bootstrap?json', 400, '[ONBOARDING_OVER]'],
     ['GET /finish', 404, `${finished}. GET /finish or`],
     ['GET /GetMeta', 404, 'Here, use POST /prpc/GetMeta.'],
     ['GET /GetQuote', 404, ON_SOCKET],

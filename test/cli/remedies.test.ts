@@ -12,6 +12,7 @@ import { bootInfo } from '../../src/attestation/evidence/boot-info.js';
 import { checkConfig } from '../../src/cli/config/check.js';
 import { checkKms } from '../../src/cli/kms/check/command.js';
 import { messageChain } from '../../src/lib/errors/base.js';
+import { withRemedies } from '../../src/cli/remedies.js';
 import { createDevelopmentCollateral } from '../../src/simulator/tdx/tdx-collateral.js';
 import { createDevelopmentTdxPki } from '../../src/simulator/tdx/tdx-pki.js';
 import { everyPlatform, machineNamed } from '../support/any-platform.js';
@@ -36,22 +37,23 @@ afterEach(stopAll);
 /** Where the texts of the three commands are written. */
 const SOURCES = [
   'src/cli/{doctor,config,kms/check}/!(definition).ts',
-  'src/{kms,guest-agent,verifier,daemon}/config/*.ts',
-  'src/kms/{epochs,reports,rotation,store,policy}/**/*.ts',
-  'src/kms/keys/keyring.ts',
+  'src/cli/remedies.ts',
+  'src/{guest-agent,verifier,daemon}/config/*.ts',
   'src/policy-service/database/*.ts',
   'src/verifier/collateral/*.ts',
 ];
 /** In those files, but no advice of these commands. */
-const NOT_ADVISED = [
-  'dstack policy',
-  'dstack simulator',
-  'dstack kms epochs',
-  'dstack kms acknowledge',
-  ...['export', 'history', 'import'].map((command) => `dstack policy ${command}`),
+const NOT_ADVISED = ['dstack kms epochs', 'dstack kms acknowledge', 'dstack policy history', 'dstack policy import'];
+const FOLLOWED_ELSEWHERE = [
+  // test/cli/fleet/restored-*.test.ts
+  'dstack fleet status',
+  // test/app/kms/{chain,compared-replicas}.test.ts
+  'dstack chain register',
+  'dstack kms backup',
+  // test/web/onboard-page.test.ts
+  'dstack verify bootstrap',
+  'dstack kms restore',
 ];
-/** These need a whole fleet, and test/cli/fleet/restored-*.test.ts follow them. */
-const FOLLOWED_ELSEWHERE = ['dstack fleet status'];
 const APP = testApp('remedied');
 const followed = new Set<string>();
 
@@ -64,10 +66,11 @@ function follows(commands: readonly string[], when: string, test: (advised: Advi
   it(`${commands.join(', ')}: ${when}`, { timeout: 120_000 }, async (context) => {
     if (commands.some((command) => command.startsWith('openssl'))) requireProgram(context, 'openssl');
     const taken = new Set<string>();
-    await test((text, command) => {
+    await test((sent, command) => {
+      const text = withRemedies(sent ?? '');
       expect(text).toContain(`\`${command}`);
       taken.add(command);
-      return text?.split('`').find((part) => part.startsWith(command)) ?? '';
+      return text.split('`').find((part) => part.startsWith(command)) ?? '';
     });
     expect(taken).toEqual(new Set(commands));
   });
@@ -271,7 +274,7 @@ follows(
     kms.policy = JSON.stringify({ ...JSON.parse(kms.policy), currentRootEpoch: 0 });
     await mendKeys(kms, (text) => advised(text, 'dstack kms epochs rollback'));
     const create = () => kms.newest('CreateRootEpoch', { leaked: true });
-    const refusal = await create().then(JSON.stringify, (error: Error) => error.message);
+    const refusal = await create().then(JSON.stringify, (error: Error) => withRemedies(error.message));
     const [stay = '', activate = ''] = refusal.match(/(?<=`)dstack policy [^`]+/g) ?? [];
     const follow = (command: string) => succeeds(command.replace('<file>', 'policy.json'), kms.path());
     await follow(stay);

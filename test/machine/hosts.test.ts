@@ -216,7 +216,7 @@ describe('host maintenance', () => {
     await owner.run(`dstack policy allow app-compose.json --device ${deviceIdOf(app.host)} --policy ~/policy.json`);
     app.host = { ...newHost('another'), cpuSvn: 9, qemu: '10.0.0' };
     Object.assign(app.deployment, { vcpu: 4, memory: 4096 });
-    const refusal = /on this device: verify and allow the device (\w{64}) by docs\/guides\/host-maintenance.md/;
+    const refusal = /on this device: verify and allow the device (\w{64}) \[DEVICE_NOT_LISTED device_id=\1\]/;
     const [, named = ''] = refusal.exec(await production.vmm.failedStart('app')) ?? [];
     expect(named).toBe(deviceIdOf(app.host));
     const token = 'DSTACK_KMS_ADMIN_TOKEN=$(cat "$(ls -v secrets/admin-*.token | tail -1)")';

@@ -217,7 +217,7 @@ describe('a KMS refuses to join, and keeps nothing,', () => {
       'when it is to rotate a root that is not registered',
       async () => ({ replica: await start(), request: { source_url: (await startSource()).url, rotate: true } }),
       'INVALID_ARGUMENT',
-      /^register root epoch 0 before rotating/,
+      /^the policy registers no root yet \[FIRST_ROOT_NOT_REGISTERED\]/,
     ],
     [
       'with a token of two lines',

@@ -20,11 +20,11 @@ test('the links of `dstack dev` lead from Onboard to a verdict', async (context)
     await shows(page, 'Your policy knows this machine');
     await click(page, 'make');
     await shows(page, 'Root public key');
-    await shows(page, 'first press Start the KMS below. Then run this');
+    await shows(page, 'SIMULATED_ROOT_NOT_VERIFIED');
     await expectAccessible(page, 'onboard-development');
     await click(page, 'finish');
     await dev.until('ready');
-    await shows(page, 'Load the env file that dstack dev prints. Then run this');
+    await shows(page, 'The KMS has started');
     const [, agent = '', verifier = '', ...others] = links();
     expect(others).toEqual([]);
 

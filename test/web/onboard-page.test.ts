@@ -22,6 +22,13 @@ afterEach(async () => {
   await stopAll();
 });
 
+/** The first command that the manual has for the code in this part of the page. */
+async function commandFor(page: Page, id: string): Promise<string> {
+  const [code] = /[A-Z]+(?:_[A-Z]+)+/.exec(await text(page, id)) ?? [];
+  const manual = readFileSync(join(checkout, 'docs/reference/refusals.md'), 'utf8');
+  return new RegExp(`^\\| \`${code}\` .*?\`(dstack .*?)\``, 'm').exec(manual)?.[1] ?? '';
+}
+
 /** Saves what the page's link downloads. */
 async function download(page: Page, folder: string): Promise<void> {
   await page.send('Page.setDownloadBehavior', { behavior: 'allow', downloadPath: folder });
@@ -70,7 +77,7 @@ test('a KMS is set up in a browser: refused, registered, with a reload after eve
     await expectAccessible(page, 'onboard-3-made');
     await download(page, directory);
     expect(readFileSync(join(directory, 'bootstrap.json'), 'utf8')).toContain(`"${await copied(page, 'ca_pubkey')}"`);
-    expect(await runShown(await copied(page, 'verify-command'), directory)).toMatch(/^0 SIMULATED/);
+    expect(await runShown(await commandFor(page, 'on-simulator'), directory)).toMatch(/^0 SIMULATED/);
 
     await withPage(url, join(directory, 'second'), async (other) => {
       await shows(other, root);
@@ -143,7 +150,7 @@ test('on hardware, the page has the new keys verified strictly', async (context)
     expect(await page.evaluate('document.body.innerText')).not.toMatch(/simulated/i);
     await expectAccessible(page, 'onboard-hardware');
     await download(page, directory);
-    const command = await copied(page, 'verify-command');
+    const command = await commandFor(page, 'on-hardware');
     expect(command).toBe('dstack verify bootstrap.json --online --expect expect.json --accept root-keys');
     const vendor =
       '--collateral collateral.json --root tdx-root.pem --accept simulated --known-measurements images.json';
@@ -157,7 +164,7 @@ test('on hardware, the page has the new keys verified strictly', async (context)
   });
 }, 180_000);
 
-test('a KMS with backup holders is restored by the command on its page', async (context) => {
+test('a KMS with backup holders is restored by the command to which its page leads', async (context) => {
   needChromium(context);
   const vector = (name: string): string => join(checkout, 'test/vectors/backup', name);
   const { threshold, holders } = readBackup(readFileSync(vector('version-1.json'), 'utf8'));
@@ -176,10 +183,10 @@ test('a KMS with backup holders is restored by the command on its page', async (
   await withPage(`http://127.0.0.1:${unpinned.port}/`, join(directory, 'browser'), async (page) => {
     await shows(page, 'First write the lost root public key');
     await navigate(page, `http://127.0.0.1:${port}/`);
-    await shows(page, '2 backup holders each run this');
+    await shows(page, '2 backup holders each send their share');
     await expectAccessible(page, 'onboard-restore');
-    const command = await copied(page, 'restore-command');
-    expect(command).not.toMatch(/[0-9a-f]{40}/);
+    const command = (await commandFor(page, 'restore')).replace(/<.*>/, `http://127.0.0.1:${port}`);
+    expect(await text(page, 'restore')).not.toMatch(/[0-9a-f]{40}/);
     for (const identity of identities.slice(0, threshold)) {
       writeFileSync(join(directory, 'holder.key'), identity, { mode: 0o600 });
       expect(await runShown(command, directory, { ROOT, MR })).toContain('Sent the share');

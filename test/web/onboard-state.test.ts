@@ -110,7 +110,7 @@ test('a join needs a root, words its failures, and keeps its warning', async (co
       await enter(page, 'expected', expected);
       await click(page, 'take');
     };
-    await shows(page, 'two systems of dstack dev cannot join');
+    await shows(page, 'two development systems cannot join');
     for (const expected of [' ', root.slice(2), 'not hex']) {
       await joining(source.url, expected);
       expect(await text(page, 'not-joined')).toMatch(/^A root public key has 66 hex digits/);

@@ -14,7 +14,7 @@ const NAMES = {
 const PLATFORM_NEEDS = {
   'AMD SEV-SNP': [
     '--sev-snp-tcb-requirements minimum.json',
-    'AMD publishes no firmware status. Write the oldest firmware that you accept into minimum.json, as docs/guides/sev-snp.md shows.',
+    'AMD publishes no firmware status. Write the oldest firmware that you accept into minimum.json, as the guide to SEV-SNP shows.',
   ],
   'AWS NitroTPM': [
     '--accept nitro-tpm',

@@ -1,4 +1,3 @@
-import { showRestoring, showVerifying } from './commands.js';
 import { showMachine } from './machine.js';
 import { ask, element, shellWord, show, watch } from './parts.js';
 
@@ -44,8 +43,11 @@ function showStatus(answer, text) {
   element('add-pin').hidden = no_new_root !== null;
   enableButtons();
   showMachine(status);
-  showRestoring(status);
-  showVerifying(status);
+  element('restore').hidden = status.backup_threshold === null || keys !== null;
+  element('no-pin').hidden = no_new_root !== null;
+  show('threshold', String(status.backup_threshold));
+  element('on-hardware').hidden = status.simulated;
+  element('on-simulator').hidden = !status.simulated;
   showKeys(keys);
   showParts('setup');
   if (pressed === 'finish') return;
@@ -64,8 +66,8 @@ function enableButtons() {
 /** @param {'setup' | 'ended' | 'nothing'} stage */
 function showParts(stage) {
   element('steps').hidden = stage === 'nothing';
-  for (const id of ['up', 'after-start']) element(id).hidden = stage !== 'ended';
-  for (const id of ['machine', 'choice', 'switch', 'before-start']) element(id).hidden = stage !== 'setup';
+  element('up').hidden = stage !== 'ended';
+  for (const id of ['machine', 'choice', 'switch']) element(id).hidden = stage !== 'setup';
 }
 
 function currentSteps({ keys, machine, no_new_root, registration, backup_threshold }) {

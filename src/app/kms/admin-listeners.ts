@@ -98,7 +98,7 @@ async function openSocket(path: string, handler: RequestHandler, log: Log): Prom
   } catch (error) {
     log.warn(
       { path, error: messageChain(error) },
-      'no socket for administrators: `dstack kms status` and its like do not work. core.admin.socket names another place',
+      'no socket for administrators, so commands on this machine cannot reach the admin API. core.admin.socket names another place',
     );
     return null;
   }

@@ -30,8 +30,9 @@ const BOOT_PCR = 2;
 const MAX_BOOT_EVENTS = 4;
 const SEPARATOR = new Uint8Array(4);
 const NO_KERNEL_EVENT = 'the firmware log has no event of a kernel image';
+/** docs/spec/platforms.md section 3.4. */
 const MEASURED_ELSEWHERE =
-  'PCR 2 has only the separator, as under firmware that measures the kernel image into PCR 4. No setting accepts such firmware: see docs/spec/platforms.md section 3.4';
+  'PCR 2 has only the separator, as under firmware that measures the kernel image into PCR 4. No setting accepts such firmware';
 
 /** @throws as `checkImage` */
 export async function checkGcpImage(evidence: GcpEvidence, image: NamedImage, rules: ImageRules): Promise<ImageBasis> {

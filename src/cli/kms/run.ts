@@ -82,7 +82,7 @@ function onboardLines(config: KmsConfig, address: ListenAddress): string[] {
     `This KMS has no keys yet. ${joining}`,
     'For a first KMS, make new root keys. "domain" must be the name under which applications will reach it:',
     `  ${curlOf(address, '/prpc/Onboard.Bootstrap?json')} -d ${shellWord(JSON.stringify({ domain }))}`,
-    'On real hardware, verify the answer (docs/reference/kms-by-hand.md). Then let the KMS serve:',
+    'On real hardware, verify the answer. Then let the KMS serve:',
     `  ${curlOf(address, '/finish')}`,
   ];
 }

@@ -1,6 +1,7 @@
 import { isDatabaseUrl } from '../../policy-service/database/database-url.js';
 import { extendedLineage } from '../../kms/policy/file/lineage.js';
-import { HIGHEST_GUIDE, MAX_REVISION } from '../../kms/authorization/revision.js';
+import { MAX_REVISION } from '../../kms/authorization/revision.js';
+import { HIGHEST_GUIDE } from '../policy-recovery.js';
 import { MAX_JSON_FILE_BYTES } from '../../lib/config/json-file.js';
 import { decodeText } from '../../lib/encoding/text.js';
 import { readWholeFileSync } from '../../lib/files/read-file.js';

@@ -1,5 +1,5 @@
 import { isDatabaseUrl } from '../../policy-service/database/database-url.js';
-import { RECOVERY_GUIDE } from '../../kms/authorization/revision.js';
+import { RECOVERY_GUIDE } from '../policy-recovery.js';
 import type { CommandResult } from '../command-result.js';
 import { announcedPlace, type PolicyOptions, usage } from './options.js';
 import { edit } from './run-edit.js';

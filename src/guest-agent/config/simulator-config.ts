@@ -4,7 +4,7 @@ import { ignored } from '../../lib/config/unsupported.js';
 import { camelCased, hexTextOrBlank, pathValue } from '../../lib/config/values.js';
 
 const USE_ATTESTATION_FILE =
-  'replaced by default.core.simulator.attestation_file, which `dstack quote` writes and `dstack simulator` does not need';
+  'replaced by default.core.simulator.attestation_file, a recorded attestation, which the simulator does not need';
 /** Keys of the simulator of dstack 0.5.4. */
 const REPLACED = [
   ['quote_file', USE_ATTESTATION_FILE],

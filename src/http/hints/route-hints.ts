@@ -1,6 +1,7 @@
 import type { HandlerOptions, ListenerName } from '../handler-options.js';
 import { procedureName } from '../method.js';
 import { CATALOGUE } from './catalogue.js';
+import { diagnosed } from '../../lib/errors/diagnostic.js';
 
 /** Longer paths are not searched. */
 const MAX_PATH = 256;
@@ -24,16 +25,17 @@ const DESCRIPTIONS: Readonly<Record<ListenerName, string>> = {
   verifier: 'the Verifier',
 };
 
-const TRY_ONBOARD = 'To try Onboard on a new KMS, stop any development system, and run `dstack dev --onboard`.';
-
 /** For every request without TLS on the port that Onboard had. */
-export const ONBOARDING_IS_OVER = `This KMS has finished onboarding, so Onboard.Bootstrap and /finish are gone. ${TRY_ONBOARD}`;
+export const ONBOARDING_IS_OVER = diagnosed(
+  'This KMS has finished onboarding, so Onboard.Bootstrap and /finish are gone',
+  'ONBOARDING_OVER',
+);
 
 /** The way on, for a call that the same process serves in its other state or to its operator. */
 const NEXT_STEPS: Readonly<Partial<Record<`${ListenerName} to ${ListenerName}`, string>>> = {
-  'kms to onboard': TRY_ONBOARD,
+  'kms to onboard': diagnosed('This KMS has finished onboarding', 'ONBOARDING_OVER'),
   'onboard to kms': 'Finish the setup of this one on the page at /, but never bootstrap a KMS that had keys before.',
-  'kms to admin': 'Its socket is core.admin.socket, which the `dstack kms` commands use.',
+  'kms to admin': 'Its socket is core.admin.socket.',
 };
 
 /** One way to make a call. */

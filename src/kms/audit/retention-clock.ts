@@ -4,6 +4,7 @@ import { DurableFiles } from '../../lib/files/durable-files.js';
 import { readLogFile, readPart } from './read-log.js';
 import { parseRecord } from './segment.js';
 import { segmentNames } from './segment-files.js';
+import { diagnosed } from '../../lib/errors/diagnostic.js';
 
 const CLOCK_FILE = 'retention.json';
 const MAX_BYTES = 1024;
@@ -60,8 +61,7 @@ export class RetentionClock {
     const bytes = await readFileBounded(join(this.#directory, CLOCK_FILE), MAX_BYTES);
     if (bytes === null) return null;
     const ms = Date.parse(String(parseRecord(bytes.toString('utf8').trim())?.['time']));
-    if (Number.isNaN(ms))
-      throw new Error(`${CLOCK_FILE} has no time: if the clock is right, run dstack kms acknowledge --clock`);
+    if (Number.isNaN(ms)) throw new Error(diagnosed(`${CLOCK_FILE} has no time`, 'RETENTION_CLOCK_UNCONFIRMED'));
     return ms;
   }
 

@@ -2,6 +2,7 @@ import { rm } from 'node:fs/promises';
 import { join } from 'node:path';
 import { oneAtATime } from '../../lib/async/one-at-a-time.js';
 import { messageChain } from '../../lib/errors/base.js';
+import { diagnosed } from '../../lib/errors/diagnostic.js';
 import type { Log } from '../../lib/log/log.js';
 import { DurableFiles } from '../../lib/files/durable-files.js';
 import { firstRecordIn } from './read-log.js';
@@ -63,7 +64,10 @@ export function startRetention(
     if (isBehind && !wasBehind)
       log.warn(
         { clock: new Date(wallMs).toISOString(), used: new Date(nowMs).toISOString() },
-        'the clock has jumped or the KMS was stopped for long, and audit retention does not count that time; if the clock is right, run dstack kms acknowledge --clock',
+        diagnosed(
+          'the clock has jumped or the KMS was stopped for long, and audit retention does not count that time',
+          'RETENTION_CLOCK_UNCONFIRMED',
+        ),
       );
     wasBehind = isBehind;
     // Deleting comes first, since it makes room on a full disk.

@@ -2,6 +2,7 @@
 import { hash } from 'node:crypto';
 import { z } from 'zod';
 import { isJsonObject } from '../../lib/encoding/json-fields.js';
+import { diagnosed } from '../../lib/errors/diagnostic.js';
 
 export interface Revision {
   /** 0 for a policy without numbers. */
@@ -68,16 +69,10 @@ export function lackOf(seen: Revision, offered: Revision): string {
   return `has ${own}, but revision ${seen.number} was in force`;
 }
 
-export const renumberCommand = (after: number, policy = '<policy>'): string =>
-  `dstack policy renumber --after ${after} --policy ${policy}`;
-
-export const RECOVERY_GUIDE = '"If the policy has gone back" in docs/guides/policy-service.md';
-export const HIGHEST_GUIDE = '"After the highest revision" in docs/guides/policy-service.md';
-
-/** The way out for whoever has refused a policy. Only `status` sees all who remember a revision, and the backups. */
-export function recoveryAdvice(lost: Revision): string {
-  const { number } = lost;
-  if (number === MAX_REVISION)
-    return `No revision can follow that one. Put it back, or follow ${HIGHEST_GUIDE} with ${writeRevision(lost)}`;
-  return `Run \`dstack fleet status\`, which looks for a backup with that revision, and take the steps that it prints. Without a fleet, follow ${RECOVERY_GUIDE}: put the newest copy back, repeat every edit up to revision ${number} that it lacks, revocations above all, and only then run \`${renumberCommand(number)}\``;
+/** Ends the message of whoever has refused a policy that lacks the revision `lost`. */
+export function withLostRevision(text: string, lost: Revision): string {
+  if (lost.number < MAX_REVISION) return diagnosed(text, 'POLICY_LACKS_REVISION', { revision: lost.number });
+  return diagnosed(`${text}. No revision can follow that one`, 'POLICY_LACKS_HIGHEST_REVISION', {
+    revision: writeRevision(lost),
+  });
 }

@@ -2,6 +2,7 @@
 import { isLoopbackUrl } from '../../lib/encoding/loopback.js';
 import { type ChainConfig, isOpenToOthers } from './chain-config.js';
 import { sharedCa } from './shared-ca.js';
+import { diagnosed } from '../../lib/errors/diagnostic.js';
 
 /** The settings of `core.auth_api` that waive a rule each. */
 export interface ChainWaivers {
@@ -31,7 +32,10 @@ function caProblem(chain: ChainConfig, remote: readonly string[]): string | null
   const waiver = 'or set core.auth_api.insecure_allow_public_cas';
   const unpinned = remote.filter((url) => !isOpenToOthers(url) && !chain.providerCas.has(url));
   if (unpinned.length > 0)
-    return `any public CA can vouch for ${originsOf(unpinned)}. Give each entry a ca, as "Pin their CAs" in docs/guides/on-chain-policy.md says, ${waiver}`;
+    return diagnosed(
+      `any public CA can vouch for ${originsOf(unpinned)}. Give each entry a ca, ${waiver}`,
+      'CHAIN_CA_NOT_PINNED',
+    );
   // A quorum of one has one CA whatever it pins. That is the weak choice of `countProblem`.
   const sharing = chain.quorum === 1 ? null : sharedCa(chain);
   if (sharing === null) return null;

@@ -229,7 +229,7 @@ export function readKmsConfig(file: string | null): ConfigDocument {
   const remedy = `give a file with --config, or write one of ${DEFAULT_FILES.join(', ')}`;
   throw new ConfigError(
     'CONFIG_MISSING',
-    `the KMS has no configuration: ${remedy}. The least that is useful:\n\n${SMALLEST_KMS_CONFIG}\ndocs/reference/kms-configuration.md has every key.`,
+    `the KMS has no configuration: ${remedy}. The least that is useful:\n\n${SMALLEST_KMS_CONFIG}\nThe reference in the manual has every key.`,
   );
 }
 
@@ -309,8 +309,8 @@ function configOf(value: unknown, folded: FoldedListeners, source: string, envir
 /** Keys in files of upstream's KMS that have no effect here, each with what holds instead. */
 const WITHOUT_EFFECT: Readonly<Record<string, string>> = {
   default: 'the existing KMS does not read this table either',
-  limits: 'the limits are those of docs/reference/limits.md',
-  'rpc.limits': 'the limits are those of docs/reference/limits.md',
+  limits: 'the limits are fixed, and the manual lists them',
+  'rpc.limits': 'the limits are fixed, and the manual lists them',
   'rpc.workers': 'threads are started as they are needed',
   'rpc.keep_alive': 'connections are closed when they are not used',
   'core.subject_postfix': 'names in certificates are those that were asked for',

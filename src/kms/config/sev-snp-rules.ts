@@ -1,6 +1,7 @@
 import { z } from 'zod';
 import { attestationTable } from '../../verifier/config/attestation-config.js';
 import { appraisalPolicyOf, type appraisalTable } from './appraisal-config.js';
+import { diagnosed } from '../../lib/errors/diagnostic.js';
 
 /** `core.attestation`, with the setting that only a KMS has. */
 export const kmsAttestationTable = attestationTable.safeExtend({
@@ -23,7 +24,7 @@ export function* snpProblems(core: SnpSettings): Iterable<readonly [key: string,
   if (core.attestation.sev_snp_tcb_requirements_file === null)
     yield [
       'sev_snp_key_release',
-      'needs a minimum firmware in core.attestation.sev_snp_tcb_requirements_file: see docs/guides/sev-snp.md',
+      diagnosed('needs a minimum firmware in core.attestation.sev_snp_tcb_requirements_file', 'SNP_MINIMUM_MISSING'),
     ];
   if (appraisalPolicyOf(core.appraisal).acceptedTcbStatuses.includes('OutOfDate'))
     yield [

@@ -1,6 +1,7 @@
 import type { CurrentRoot } from '../authorization/app-authorizer.js';
 import type { Keyring } from '../keys/keyring.js';
 import type { HeldHashes, ServedEpochs } from './served-epochs.js';
+import { diagnosed } from '../../lib/errors/diagnostic.js';
 
 export interface EpochRow {
   readonly epoch: number;
@@ -108,10 +109,12 @@ export function registeredConflict(registry: CurrentRoot, served: ServedEpochs):
 }
 
 function lacking(epoch: number, roots: Keyring): string {
-  const fetch = 'run `dstack kms epochs fetch <url of a replica that has it>`';
   return roots.followsLeak(epoch)
-    ? `the registered root of epoch ${epoch} is not the one that this KMS holds since a leak. If it is older, the thief may have it: register the held one. If it is newer, ${fetch}`
-    : `this KMS lacks the registered root of epoch ${epoch}: ${fetch}`;
+    ? diagnosed(
+        `the registered root of epoch ${epoch} is not the one that this KMS holds since a leak`,
+        'ROOT_DIFFERS_AFTER_LEAK',
+      )
+    : diagnosed(`this KMS lacks the registered root of epoch ${epoch}`, 'ROOT_MISSING');
 }
 
 /** A sentence if `epoch` lies before a leak that this KMS has left behind once. */

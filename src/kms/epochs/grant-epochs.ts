@@ -108,7 +108,7 @@ function defaultRootEpoch(request: EpochRequest, decision: Authorization, { keyr
   if (isForBoot && root > shownRoot)
     throw new AppraisalError(
       'ROOT_NOT_SHOWN',
-      `this application is on root epoch ${root}, but this address has a certificate of epoch ${shownRoot}: use a KMS host name that begins with "root-${root}.". If the guest pins epoch ${shownRoot}, see ROOT_NOT_SHOWN in docs/reference/refusals.md instead`,
+      `this application is on root epoch ${root}, but this address has a certificate of epoch ${shownRoot}: use a KMS host name that begins with "root-${root}.". If the guest pins epoch ${shownRoot}, look up ROOT_NOT_SHOWN in the manual instead`,
     );
   return root;
 }

@@ -2,14 +2,22 @@
 import type { CurrentRoot } from '../authorization/app-authorizer.js';
 import { type AppRollback, stayRollbackOf } from './rollbacks.js';
 import type { ServedEpochs } from './served-epochs.js';
+import { diagnosed } from '../../lib/errors/diagnostic.js';
 
-/** Tells the operator of the KMS that the policy has lowered an app epoch or lost a leak record, and what to do. */
+/** Tells the operator of the KMS that the policy has lowered an app epoch or lost a leak record. */
 export function describeRollback({ appId, served, named, missingLeak }: AppRollback): string {
-  const confirm = `confirm it with \`dstack kms epochs rollback --app-id ${appId} --app-epoch ${named}\` while the KMS runs`;
+  const facts = { app_id: appId, app_epoch: named };
   if (missingLeak === undefined)
-    return `the policy went back from app epoch ${served} to ${named} for ${appId}, so this KMS refuses that application: put the newest policy back. Only if you went back on purpose, ${confirm}`;
-  const unusedEpoch = Math.max(served, named, missingLeak) + 1;
-  return `the policy lacks the leak record of ${appId}, whose keys a thief may have up to app epoch ${missingLeak}. Until the policy has that record, this KMS gives the application no keys or certificates. If a newer policy has the record, put the application's whole entry back from it. Otherwise run \`dstack policy leaked --app-id ${appId} --to ${unusedEpoch} --policy <file>\` for every copy of the policy, or make that edit in your policy service. That edit blocks all the application's versions so far, and gives it app epoch ${unusedEpoch}, the first that is unused as far as this KMS knows. Only if the keys never leaked, ${confirm}`;
+    return diagnosed(
+      `the policy went back from app epoch ${served} to ${named} for ${appId}, so this KMS refuses that application`,
+      'APP_EPOCH_WENT_BACK',
+      facts,
+    );
+  return diagnosed(
+    `the policy lacks the leak record of ${appId}, whose keys a thief may have up to app epoch ${missingLeak}. Until the policy has that record, this KMS gives the application no keys or certificates`,
+    'LEAK_RECORD_MISSING',
+    { ...facts, unused_app_epoch: Math.max(served, named, missingLeak) + 1 },
+  );
 }
 
 /**
@@ -32,6 +40,10 @@ export function stayProblems(registry: CurrentRoot | undefined, record: ServedEp
   if (rollback === null) return [];
   const { named, served } = rollback;
   return [
-    `the policy lets an application stay on root epoch ${named}, but this KMS has moved all applications to a later root, so that application's guests get no keys: undo that stay, or confirm it with \`dstack kms epochs rollback --root-epoch ${named}\`. If root epoch ${named} has leaked, the thief has the keys that the application then gets, so confirm it only to save that application's data. Before you confirm it, give each guest and gateway that pins root epoch ${served} a KMS host name that begins with "root-${served}.", and restart it. The steps for confirming are in docs/reference/rotation-by-hand.md#if-you-forgot-the-stay`,
+    diagnosed(
+      `the policy lets an application stay on root epoch ${named}, but this KMS has moved all applications to a later root, so that application's guests get no keys`,
+      'STAY_NOT_CONFIRMED',
+      { root_epoch: named, served_root_epoch: served },
+    ),
   ];
 }

@@ -2,6 +2,7 @@ import { Admin } from '../../../gen/dstack/kms/v1/admin_pb.js';
 import { peerText } from '../../http/caller/caller.js';
 import { hex } from '../../lib/encoding/hex.js';
 import { invalidArgument } from '../../lib/errors/service-error.js';
+import { diagnosticsIn } from '../../lib/errors/diagnostic.js';
 import { healthRoute } from '../../http/rest/health-route.js';
 import { type ClearableImages, clearImageCache } from '../admission/clear-image-cache.js';
 import { acknowledge, type AdministeredAudit } from '../audit/acknowledge.js';
@@ -84,7 +85,7 @@ export function adminService({
         const { checks, rootPublicKey, ...rest } = await status();
         return {
           ...rest,
-          checks: [...checks],
+          checks: checks.map((check) => ({ ...check, diagnostics: diagnosticMessages(check.detail) })),
           k256Pubkey: rootPublicKey ?? new Uint8Array(),
           handover: handover.mode,
           handoverSecondsLeft: Math.ceil(handover.secondsLeft),
@@ -103,6 +104,7 @@ export function adminService({
             needRestart: [...needRestart],
             problems: [...problems],
             epochProblems: [...epochProblems],
+            diagnostics: diagnosticMessages(...problems, ...epochProblems),
           };
         },
         { postOnly: true },
@@ -138,7 +140,7 @@ export function adminService({
         const [own] = await Promise.all([epochReport(serving(), true), fleet.look()]);
         const { doubts, ...report } = withFindings(own, fleet.peers.withOtherPolicy.map(otherPolicy));
         const certain = report.applicationProblems.filter((text) => !doubts.includes(text));
-        return { ...report, problems: [...report.problems, ...certain] };
+        return withDiagnostics({ ...report, problems: [...report.problems, ...certain] });
       }),
 
       listApplications: anonymous(async ({ appIds }) => {
@@ -155,16 +157,16 @@ export function adminService({
         };
       }),
 
-      checkAppEpoch: anonymous(({ appId }) => {
+      checkAppEpoch: anonymous(async ({ appId }) => {
         if (appId.length !== 20) throw invalidArgument('app_id must have 20 bytes');
-        return serving().rotation.checkAppEpoch(hex(appId), serving().audit().alarms);
+        return withDiagnostics(await serving().rotation.checkAppEpoch(hex(appId), serving().audit().alarms));
       }),
 
       createRootEpoch: anonymous(
         async ({ replace, leaked }) => {
           const { rotation } = serving();
           await rotation.create(replace, leaked).catch(explainStore);
-          return epochReport(serving());
+          return withDiagnostics(await epochReport(serving()));
         },
         { postOnly: true },
       ),
@@ -175,7 +177,7 @@ export function adminService({
           await rotation
             .fetch({ sourceUrl, token, launchTicket, signal })
             .catch((error: unknown) => explainJoin(error, 'Failed to fetch roots'));
-          return epochReport(serving());
+          return withDiagnostics(await epochReport(serving()));
         },
         { postOnly: true },
       ),
@@ -184,7 +186,7 @@ export function adminService({
         async () => {
           const { rotation } = serving();
           await rotation.discard().catch(explainStore);
-          return epochReport(serving());
+          return withDiagnostics(await epochReport(serving()));
         },
         { postOnly: true },
       ),
@@ -197,7 +199,7 @@ export function adminService({
           if (epoch === undefined || !isClear)
             throw invalidArgument('name either root_epoch, or an app_id of 20 bytes and app_epoch');
           const warnings = await rotation.rollBack(id, epoch, peerText(caller.peer), falseAlarm);
-          return withFindings(await epochReport(serving()), warnings.map(asNote));
+          return withDiagnostics(withFindings(await epochReport(serving()), warnings.map(asNote)));
         },
         { postOnly: true },
       ),
@@ -232,6 +234,20 @@ async function epochReport({ rotation, fleet }: ServingKms, ofFleet = false): Re
   return withFindings(await rotation.report(ofFleet), fleet.backupNotes.map(asNote));
 }
 
+function diagnosticMessages(...texts: readonly string[]) {
+  return diagnosticsIn(...texts).map(({ code, facts }) => ({
+    code,
+    facts: Object.entries(facts).map(([name, value]) => ({ name, value })),
+  }));
+}
+
+function withDiagnostics<Report extends { problems: string[]; notes: string[]; applicationProblems?: string[] }>(
+  report: Report,
+) {
+  const { problems, notes, applicationProblems = [] } = report;
+  return { ...report, diagnostics: diagnosticMessages(...problems, ...notes, ...applicationProblems) };
+}
+
 function otherPolicy(peer: string): EpochFinding {
   const text = `${peer} has another policy, so a revocation may be void: give every replica the newest policy`;
   return { code: 'PEER', peer, text };
@@ -248,6 +264,7 @@ function refusalMessage({ as, info, reasons, changes, count, firstAt, lastAt }: 
     mrAggregated: Buffer.from(info.mrAggregated, 'hex'),
     reasons: [...reasons],
     toRegister: [...changes],
+    diagnostics: diagnosticMessages(...[...reasons, ...changes].map(({ text }) => text)),
     count,
     firstAt: BigInt(Math.floor(firstAt)),
     lastAt: BigInt(Math.floor(lastAt)),

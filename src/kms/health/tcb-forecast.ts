@@ -12,6 +12,7 @@ import { BoundedMap } from '../../lib/async/bounded-map.js';
 import { sha256 } from '../../lib/crypto/sha256.js';
 import { hex } from '../../lib/encoding/hex.js';
 import { messageChain } from '../../lib/errors/base.js';
+import { diagnosed } from '../../lib/errors/diagnostic.js';
 import type { Log } from '../../lib/log/log.js';
 import { gauge, type Metric } from '../../lib/metrics/metric.js';
 import type { Problem } from './readiness.js';
@@ -28,11 +29,13 @@ const WARNINGS = {
   announced: 'Intel has announced a TCB recovery under which this host will be refused',
   grace: 'this host is out of date and gets keys only until core.appraisal.tcb_grace_period ends',
 };
-const LOSES_REPLICA =
-  'an update of its firmware can lose that replica with its disk, so follow docs/guides/host-maintenance.md';
+const LOSES_REPLICA = diagnosed(
+  'an update of its firmware can lose that replica with its disk',
+  'FIRMWARE_OLD_UNDER_KMS',
+);
 /** By what the host is known to run. */
 const ADVICE = {
-  app: 'update its firmware, but first see in docs/reference/hosts.md which disks that locks',
+  app: diagnosed('only applications have run on it', 'FIRMWARE_OLD_UNDER_APP'),
   kms: `another KMS has run on it, and ${LOSES_REPLICA}`,
   self: `this KMS runs on it, and ${LOSES_REPLICA}`,
 };

@@ -1,6 +1,7 @@
 import { keccak_256 } from '@noble/hashes/sha3.js';
 import { hex } from '../../lib/encoding/hex.js';
 import { PolicyError } from '../../lib/errors/policy-error.js';
+import { diagnosed } from '../../lib/errors/diagnostic.js';
 import type { AppAuthorizer, CurrentEpochs, CurrentRoot } from '../authorization/app-authorizer.js';
 import { AppKeyDeriver } from './derive-app-keys.js';
 import type { RootEpoch } from './root-keys.js';
@@ -15,8 +16,6 @@ export interface PublicRoots {
 
 const UNKNOWN =
   'the root keys were rotated, and the policy does not say which are current: only auth services since upstream dstack 0.6.4 do, and a policy file with rootEpochs';
-const GIVING_UP =
-  'To give up a root that was never active, register the one before it, start, and run `dstack kms epochs discard`';
 
 export interface MissingRoot {
   readonly epoch: number;
@@ -161,7 +160,7 @@ export async function currentRootEpoch(
   // Starts without its policy service, as long as there is no choice.
   if (roots.length === 1) return 0;
   const wanted = await authorizer.currentRoot();
-  if (wanted === undefined) throw notHeld(`${UNKNOWN}. ${GIVING_UP}`);
+  if (wanted === undefined) throw notHeld(diagnosed(UNKNOWN, 'ROOT_NOT_CHOSEN'));
   const { rootEpoch, rootEpochHash: hash } = wanted;
   return chainHashes(roots)[rootEpoch] === hash ? rootEpoch : Math.max(0, Math.min(rootEpoch - 1, roots.length - 2));
 }

@@ -1,7 +1,8 @@
-// A cloud moves a machine to another host by itself. The policy's reason then says neither which device that is, nor what to do.
+// A cloud moves a machine to another host by itself. The policy's reason then does not say which device that is.
 import type { BootInfo } from '../../attestation/evidence/boot-info.js';
 import { saysDeviceNotListed } from '../../client/upstream-sentences.js';
 import { PolicyError } from '../../lib/errors/policy-error.js';
+import { diagnosed } from '../../lib/errors/diagnostic.js';
 import { type AppAuthorizer, forwardingTo } from '../authorization/app-authorizer.js';
 
 export class DeviceNotListed extends PolicyError {}
@@ -19,9 +20,9 @@ function naming({ deviceId }: BootInfo): (cause: unknown) => never {
   return (cause) => {
     if (!(cause instanceof PolicyError && cause.code === 'NOT_REGISTERED' && saysDeviceNotListed(cause.message)))
       throw cause;
-    const way = 'docs/guides/host-maintenance.md#a-machine-on-another-host';
-    throw new DeviceNotListed(cause.code, `${cause.message}: verify and allow the device ${deviceId} by ${way}`, {
-      cause,
+    const text = diagnosed(`${cause.message}: verify and allow the device ${deviceId}`, 'DEVICE_NOT_LISTED', {
+      device_id: deviceId,
     });
+    throw new DeviceNotListed(cause.code, text, { cause });
   };
 }

@@ -7,7 +7,7 @@ import {
   goesBack,
   lackOf,
   NO_REVISION,
-  recoveryAdvice,
+  withLostRevision,
   type Revision,
   SEEN_HEADER,
   writeRevision,
@@ -142,7 +142,7 @@ export class SeenRevision {
   }
 
   #refuse(seen: Revision, offered: Revision): PolicyWentBack {
-    const text = `the policy ${lackOf(seen, offered)}. ${recoveryAdvice(seen)}`;
+    const text = withLostRevision(`the policy ${lackOf(seen, offered)}`, seen);
     if (text !== this.#refusal) this.#log.error({ revision: offered.number, seen: seen.number }, text);
     this.#refusal = text;
     this.noteOfService(offered);

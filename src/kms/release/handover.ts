@@ -1,5 +1,6 @@
 import { AppraisalError } from '../../lib/errors/appraisal-error.js';
 import { invalidArgument } from '../../lib/errors/service-error.js';
+import { diagnosed } from '../../lib/errors/diagnostic.js';
 import type { HandoverMode } from '../config/unsafe-settings.js';
 
 /** A window that is forgotten closes by itself. */
@@ -48,7 +49,10 @@ export class Handover {
       'HANDOVER_CLOSED',
       this.mode === 'off'
         ? 'Boot denied: this KMS hands its root keys to nobody'
-        : 'Boot denied: this KMS hands over its root keys only while an administrator lets it: run `dstack kms handover` on it',
+        : diagnosed(
+            'Boot denied: this KMS hands over its root keys only while an administrator lets it',
+            'HANDOVER_WINDOW_CLOSED',
+          ),
     );
   }
 }

@@ -3,6 +3,7 @@
 import { withTimeLimit } from '../../lib/async/time-limit.js';
 import { equalBytes } from '../../lib/encoding/bytes.js';
 import { ServiceError } from '../../lib/errors/service-error.js';
+import { diagnosed } from '../../lib/errors/diagnostic.js';
 import type { Log } from '../../lib/log/log.js';
 import type { NamedEpochs } from '../authorization/app-authorizer.js';
 import type { AppLeak, AppRecord } from '../keys/stored-epochs.js';
@@ -191,7 +192,7 @@ export class EpochExchange implements PeerRecords {
     if (root === undefined || hasLeaked || !isMac(request.mac, requestMac(root, request)))
       throw new ServiceError(
         'UNAUTHORIZED',
-        "this KMS does not hold the caller's root, or that root has leaked: compare `dstack kms epochs` on both replicas",
+        diagnosed("this KMS does not hold the caller's root, or that root has leaked", 'PEER_NOT_OF_THIS_ROOT'),
       );
     return root;
   }

@@ -6,6 +6,7 @@ import {
 } from '../authorization/app-authorizer.js';
 import type { Keyring } from '../keys/keyring.js';
 import { appList, type Findings, type KeyHistory, LOG_LIMITS, NAMED_APPS, survivesNewKeys } from './key-history.js';
+import { diagnosed, type DiagnosticCode } from '../../lib/errors/diagnostic.js';
 
 export interface ApplicationSources {
   readonly policy: Pick<AppAuthorizer, 'epochSource' | 'appRootEpoch' | 'info'>;
@@ -32,14 +33,11 @@ export type Roots = Pick<Keyring, 'currentEpoch' | 'firstSafeEpoch'>;
 /** A policy service is asked about so many stays at once, and for so many milliseconds in all. */
 const STAYS = { atOnce: 32, ms: 10_000 };
 const NOTHING: Findings = { problems: [], notes: [] };
-const WITHOUT_STAY =
-  'stop their guests and the gateway, and deploy all with the new pin after the activation, or withdraw the root';
-const REMEDIES: Readonly<Record<EpochSource['kind'], string>> = {
-  listed:
-    'Let them stay on their root first: run `dstack policy stay --policy <file>` on the master of the policy, and send that to every copy',
-  asked: `First run \`dstack policy stay --policy <file>\` on the file of our policy service, or have yours send appRootEpoch and oldestRootEpoch. Upstream's services cannot express such a stay: with those, ${WITHOUT_STAY}`,
-  monotonic: `A contract cannot let an application stay on its root: ${WITHOUT_STAY}`,
-};
+const STRANDED = {
+  listed: 'APP_STRANDED_BY_FILE',
+  asked: 'APP_STRANDED_BY_SERVICE',
+  monotonic: 'APP_STRANDED_BY_CONTRACT',
+} as const satisfies Record<EpochSource['kind'], DiagnosticCode>;
 
 /** The report of one KMS. Never rejects. @param next the root epoch that awaits its activation */
 export async function applicationReport(
@@ -62,7 +60,7 @@ export function judgeApplications(
   apps: Applications,
   roots: Roots,
   next: number | undefined,
-  remedy = REMEDIES[apps.policyKind],
+  remedy?: string,
 ): Findings {
   const { gateway, silent, oldestStay: oldest = roots.currentEpoch } = apps;
   const isUrgent = roots.firstSafeEpoch() > roots.currentEpoch;
@@ -136,7 +134,7 @@ function unsafeOf({ history, gateway, candidates, stays }: Applications, next: n
   return candidates.filter((id) => !isSafe(id));
 }
 
-function stranded(apps: Applications, next: number, isUrgent: boolean, remedy: string): Findings {
+function stranded(apps: Applications, next: number, isUrgent: boolean, remedy?: string): Findings {
   const { history, gateway, candidates, policyKind } = apps;
   const unsafe = isUrgent ? candidates : unsafeOf(apps, next);
   const dropped = apps.dropped.filter((id) => unsafe.includes(id));
@@ -152,10 +150,10 @@ function stranded(apps: Applications, next: number, isUrgent: boolean, remedy: s
   const who = isBlind
     ? ['this KMS has no audit log on a disk or is still reading it, and cannot name them']
     : sentence(ids, gateway, (names) => names);
-  const problems = who.map(
-    (names) =>
-      `activating root epoch ${next} would strand applications that do not stay, and are not known to be safe by their pin: ${names}. Their guests would get other keys, or no longer boot. ${remedy}`,
-  );
+  const problems = who.map((names) => {
+    const text = `activating root epoch ${next} would strand applications that do not stay, and are not known to be safe by their pin: ${names}. Their guests would get other keys, or no longer boot`;
+    return remedy === undefined ? diagnosed(text, STRANDED[policyKind]) : `${text}. ${remedy}`;
+  });
   const hasGuests = (id: string): boolean =>
     id === gateway || [...(history.apps.get(id)?.bootFlows.values() ?? [])].some((flow) => flow !== 'unknown');
   // Scripts rely on a clean report where all clients send their pin, which a replica that never saw them cannot tell.

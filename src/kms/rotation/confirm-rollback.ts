@@ -1,6 +1,7 @@
 // Going back takes two parties: the policy's owner names the earlier epoch, and an administrator of each KMS confirms it.
 import { messageChain } from '../../lib/errors/base.js';
 import { invalidArgument, ServiceError } from '../../lib/errors/service-error.js';
+import { diagnosed } from '../../lib/errors/diagnostic.js';
 import type { Log } from '../../lib/log/log.js';
 import { type AppAuthorizer, appEpochsBy, type CurrentRoot, oldestRootOf } from '../authorization/app-authorizer.js';
 import { lastLeakedEpoch, NO_LEAK } from '../epochs/app-leak.js';
@@ -10,9 +11,6 @@ import type { ServedEpochs } from '../epochs/served-epochs.js';
 import type { EpochExchange } from '../replicas/epoch-exchange.js';
 import type { Peer } from '../replicas/peer.js';
 import type { EpochLogs } from './next-activation.js';
-
-const HOW_TO_RECORD_LEAK =
-  "If a newer policy has the record, put the application's whole entry back from it. Otherwise record the leak with `dstack policy leaked`, as in docs/reference/rotation-by-hand.md#one-application";
 
 /** What the audit log says about a rollback. */
 export interface RollbackRecord {
@@ -61,7 +59,10 @@ export async function rollBackRoot(
   if (isOnlyAStay) return allowStay(to, adminAddress, services);
   if (registry?.rootEpoch !== to)
     throw invalidArgument(
-      `the policy of this KMS names root epoch ${to} neither as the current one nor as the oldest that an application stays on: change the policy first, and send it to this KMS. For a stay, leave the current root as it is. The steps are in docs/reference/rotation-by-hand.md#going-back`,
+      diagnosed(
+        `the policy of this KMS names root epoch ${to} neither as the current one nor as the oldest that an application stays on`,
+        'ROOT_EPOCH_NOT_NAMED',
+      ),
     );
   if (live.keyring.hashAt(to) !== registry.rootEpochHash)
     throw invalidArgument(
@@ -110,7 +111,7 @@ export async function rollBackApp(
   const { appEpoch: named, leakedAppEpoch: leakedByPolicy = NO_LEAK } = await appEpochsBy(authorizer, appId, 'admin');
   if (named !== to)
     throw invalidArgument(
-      `the policy names app epoch ${named} for ${appId}, not ${to}. If you mean to go back, and those keys never leaked, change the policy first, as in docs/reference/rotation-by-hand.md#going-back-on-purpose`,
+      diagnosed(`the policy names app epoch ${named} for ${appId}, not ${to}`, 'APP_EPOCH_NOT_NAMED'),
     );
   const leaked = lastLeakedEpoch(leak);
   const isKnownOnlyToPeers = leaked > Math.max(leakedByPolicy, lastLeakedEpoch(served.leaks.get(appId)));
@@ -143,11 +144,14 @@ async function versionsAfterLeak(logs: EpochLogs, appId: string, leaked: number)
 }
 
 function describeLeakOfPeer(appId: string, leaked: number): string {
-  return `another replica has reported that the keys of ${appId} have leaked up to app epoch ${leaked}, so the rollback is not confirmed: add that leak record to the policy. ${HOW_TO_RECORD_LEAK}. Only if those keys never leaked, repeat this command with --false-alarm`;
+  return diagnosed(
+    `another replica has reported that the keys of ${appId} have leaked up to app epoch ${leaked}, so the rollback is not confirmed`,
+    'LEAK_KNOWN_TO_PEER',
+  );
 }
 
 function describeForgottenLeak(appId: string, leaked: number): string {
-  return `Warning: this KMS has forgotten the leak of ${appId} up to app epoch ${leaked}. Unless that was a false alarm, put the leak record back into the policy now. ${HOW_TO_RECORD_LEAK}.`;
+  return diagnosed(`Warning: this KMS has forgotten the leak of ${appId} up to app epoch ${leaked}`, 'LEAK_FORGOTTEN');
 }
 
 function throwNotStored(cause: unknown): never {

@@ -2,6 +2,7 @@ import { setMaxListeners } from 'node:events';
 import type { Timing } from '../../lib/async/timing.js';
 import type { AttestationVerifier } from '../../attestation/evidence/attestation-verifier.js';
 import { messageChain } from '../../lib/errors/base.js';
+import { diagnosed } from '../../lib/errors/diagnostic.js';
 import type { AdmissionRules } from '../admission/admit.js';
 import { type AppAuthorizer, type KeyEpochs, oldestRootOf } from '../authorization/app-authorizer.js';
 import type { EnvEncryptKeyDependencies } from '../release/env-encrypt-key.js';
@@ -272,5 +273,9 @@ export class Epochs {
 function warning(reason: string, details: readonly string[]): Problem | null {
   const [first, ...more] = details;
   if (first === undefined) return null;
-  return { status: 'warning', reason, detail: more.length > 0 ? `${first}. \`dstack kms epochs\` lists more` : first };
+  return {
+    status: 'warning',
+    reason,
+    detail: more.length > 0 ? diagnosed(`${first}. There are more problems`, 'MORE_EPOCH_PROBLEMS') : first,
+  };
 }

@@ -6,6 +6,7 @@ import { oneAtATime } from '../../lib/async/one-at-a-time.js';
 import { hex } from '../../lib/encoding/hex.js';
 import { messageChain } from '../../lib/errors/base.js';
 import { invalidArgument } from '../../lib/errors/service-error.js';
+import { diagnosed } from '../../lib/errors/diagnostic.js';
 import type { Log } from '../../lib/log/log.js';
 import type { AdmissionRules } from '../admission/admit.js';
 import type { CurrentRoot, KmsOperation, WantedEpochs } from '../authorization/app-authorizer.js';
@@ -29,7 +30,7 @@ import {
 import { rollBackApp, rollBackRoot, type RollbackRecord, type RollbackServices } from './confirm-rollback.js';
 import type { Findings } from './key-history.js';
 import type { LiveKeyring } from '../epochs/live-keyring.js';
-import { howToWithdraw, nextEpoch } from './next-epoch.js';
+import { nextEpoch } from './next-epoch.js';
 import type { EpochComparison } from '../replicas/epoch-comparison.js';
 import { appEpochReport, applicationsOf, appRollbacks, reportOf, type ReportSources } from './rotation-report.js';
 
@@ -172,7 +173,7 @@ export class RootRotation {
       if (epoch === keyring.currentEpoch) throw invalidArgument('no root is pending, so there is nothing to discard');
       if (['registered', 'pending'].includes(stateOf(epoch, keyring, registries, served)))
         throw invalidArgument(
-          `root epoch ${epoch} is registered: withdraw it from the policy first. ${howToWithdraw(epoch)}`,
+          diagnosed(`root epoch ${epoch} is registered`, 'ROOT_STILL_REGISTERED', { root_epoch: epoch }),
         );
       await this.#live.discard(epoch);
       await next.release(epoch);
@@ -251,7 +252,11 @@ export class RootRotation {
     const { config, served, peers } = this.#services;
     if (afterLeak && served.highestRootEpoch > keyring.currentEpoch)
       throw invalidArgument(
-        `root epoch ${served.highestRootEpoch} was served before a rollback, so a new root cannot be made for that epoch. That root must become current first: register it again if the policy lacks it, add a stay to the policy for all applications with \`dstack policy stay --policy <file>\`, activate that root again with \`dstack policy activate-root --root-epoch ${served.highestRootEpoch} --policy <file>\`, and then repeat this step. Once the new root is active, end those stays with \`dstack policy move --all --policy <file>\`, since they keep the applications on a leaked root`,
+        diagnosed(
+          `root epoch ${served.highestRootEpoch} was served before a rollback, so a new root cannot be made for that epoch`,
+          'NEXT_ROOT_SERVED_AFTER_LEAK',
+          { root_epoch: served.highestRootEpoch },
+        ),
       );
     const epoch = nextEpoch(confirmed, config.persist, afterLeak);
     assertNotBeingRegistered(epoch, head);
@@ -302,8 +307,7 @@ export class RootRotation {
       this.#askPolicyForRoots('kms_serve'),
       'the policy does not allow this KMS, or gives no answer, or this KMS failed to verify its own evidence',
     );
-    const headUnread =
-      "this KMS failed to read the newest block of the chain, so it cannot tell whether a root's registration is waiting for confirmation. Test the chain's endpoints with `dstack kms check`. The error was";
+    const headUnread = `${diagnosed("this KMS failed to read the newest block of the chain, so it cannot tell whether a root's registration is waiting for confirmation", 'CHAIN_HEAD_UNREAD')}. The error was`;
     const head = (await attempt(this.#unconfirmedRegistry(), headUnread)) ?? undefined;
     if (confirmed) {
       await attempt(

@@ -27,6 +27,7 @@ import type { EpochComparison } from '../replicas/epoch-comparison.js';
 import type { ServedEpochs } from '../epochs/served-epochs.js';
 import { describeRollback } from '../epochs/rollback-advice.js';
 import { messageChain } from '../../lib/errors/base.js';
+import { diagnosed } from '../../lib/errors/diagnostic.js';
 
 export interface ReportSources {
   readonly served: ServedEpochs;
@@ -42,6 +43,10 @@ export interface ReportSources {
 const NO_EPOCHS =
   'The policy names no root epoch. A policy service or contract from before upstream dstack 0.6.4 cannot, and then no key can be rotated.';
 const UNBLOCKED = 'so a version with the leaked keys might not be blocked: allow no version from before the leak';
+const PEER_LOST_RECORDS = diagnosed(
+  'a peer has lost audit records, so a version with the leaked keys might not be blocked',
+  'PEER_LOST_AUDIT_RECORDS',
+);
 const STALE = 'The policy file is unusable, so its last edit may not be in force: repair it, and check again.';
 const UNSEEN = `If a later epoch has leaked, its leak record is not in force here. This check sees no lost disk and no unlisted replica, ${UNBLOCKED}.`;
 const FORGETFUL =
@@ -144,7 +149,7 @@ export async function appEpochReport(
       ...unrecorded(served),
       ...(await pastTheMark(appId, served, logs)),
       ...(leaked !== undefined && history.extent !== 'whole' ? [`this KMS has no whole audit log, ${UNBLOCKED}`] : []),
-      ...(raised?.length ? [`a peer has lost audit records (see \`dstack kms acknowledge\`), ${UNBLOCKED}`] : []),
+      ...(raised?.length ? [PEER_LOST_RECORDS] : []),
       ...peers.problemsOf(appId),
       ...problems,
     ],

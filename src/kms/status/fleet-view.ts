@@ -1,5 +1,6 @@
 import { withTimeLimit } from '../../lib/async/time-limit.js';
 import { invalidArgument } from '../../lib/errors/service-error.js';
+import { diagnosed } from '../../lib/errors/diagnostic.js';
 import type { Log } from '../../lib/log/log.js';
 import { gauge, type Metric } from '../../lib/metrics/metric.js';
 import type { CurrentRoot } from '../authorization/app-authorizer.js';
@@ -14,7 +15,7 @@ import { type Settings, settingsDigest } from '../replicas/settings-digest.js';
 
 /** A status waits only this many milliseconds for the policy and the peers, since it is needed most when they are down. */
 const STATUS_PATIENCE_MS = { policy: 2_000, peers: 1_000 };
-const OLD_HOLDERS = 'core.backup has changed since this KMS started: restart the KMS';
+const OLD_HOLDERS = 'core.backup has changed since this KMS started';
 
 export interface FleetViewOptions extends StoredBackupsOptions {
   readonly peers: readonly Peer[];
@@ -99,7 +100,7 @@ export class FleetView {
     const isBackupMissing = !isSaved && this.#options.policy !== null;
     if (!isPending && !isBackupMissing) return [];
     if (this.#hasBackupSettingChanged)
-      return [`Earlier backups no longer count, since ${OLD_HOLDERS}, and run \`dstack kms backup --output <file>\`.`];
+      return [diagnosed(`Earlier backups no longer count, since ${OLD_HOLDERS}`, 'BACKUP_SETTING_CHANGED')];
     return [`Root epoch ${newest} is in ${isSaved ? 'a' : 'no'} backup that was confirmed as stored.`];
   }
 
@@ -111,7 +112,8 @@ export class FleetView {
    */
   async judgeBackup(keyring: Keyring, policy: BackupPolicy): Promise<Record<'problems' | 'warnings', string[]>> {
     await this.look();
-    if (this.#hasBackupSettingChanged) throw invalidArgument(`no backup is made, since ${OLD_HOLDERS}`);
+    if (this.#hasBackupSettingChanged)
+      throw invalidArgument(diagnosed(`no backup is made, since ${OLD_HOLDERS}`, 'BACKUP_SETTING_CHANGED'));
     return {
       problems: this.peers.backupProblems(keyring.epochs, policy),
       warnings: this.peers.unreachable.map(
@@ -130,7 +132,10 @@ export class FleetView {
     this.#noteBackupSettingChange();
     if (this.#hasBackupSettingChanged)
       throw invalidArgument(
-        `the backup is for the previous holders and threshold, since ${OLD_HOLDERS}, and make a new backup`,
+        diagnosed(
+          `the backup is for the previous holders and threshold, since ${OLD_HOLDERS}`,
+          'BACKUP_SETTING_CHANGED',
+        ),
       );
     await this.#options.record({ event: 'acknowledge', peer: adminAddress, backupId: id, latestRootEpoch });
     await this.#backups.learn(receipt);
@@ -141,13 +146,12 @@ export class FleetView {
     const { keyring, registry } = this.#options;
     const epochToBackUp = Math.max(keyring().currentEpoch, keyring().newestRegistered(registry()));
     if (this.#lastBackedUpEpoch >= epochToBackUp) return null;
-    const cause = this.#hasBackupSettingChanged
-      ? `${OLD_HOLDERS}, and`
-      : `no backup is confirmed for root epoch ${epochToBackUp}:`;
     return {
       status: 'warning',
       reason: 'a root is in no stored backup for the holders that are configured now',
-      detail: `${cause} run \`dstack kms backup --output <file>\``,
+      detail: this.#hasBackupSettingChanged
+        ? diagnosed(OLD_HOLDERS, 'BACKUP_SETTING_CHANGED')
+        : diagnosed(`no backup is confirmed for root epoch ${epochToBackUp}`, 'BACKUP_MISSING'),
     };
   }
 

@@ -14,6 +14,7 @@ import {
   readPeerState,
 } from '../replicas/peer-state.js';
 import { canonicalText } from '../replicas/shared-settings.js';
+import { diagnosed } from '../../lib/errors/diagnostic.js';
 
 /** A difference is reported after this many milliseconds, because an edit takes time to reach every replica. */
 const LASTING_MS = 90_000;
@@ -103,7 +104,7 @@ export class ReplicaWatch {
       .join('; ');
     if (detail === '') return null;
     const risksRevocation = this.withOtherPolicy.length > 0;
-    return { status: 'warning', reason: 'replicas differ', detail: `${detail}. ${HOW_TO_AGREE}`, risksRevocation };
+    return { status: 'warning', reason: 'replicas differ', detail: `${detail}. ${WHY_IT_MATTERS}`, risksRevocation };
   }
 
   /**
@@ -177,13 +178,12 @@ export class ReplicaWatch {
     const since = new Map(comparison.differences.map((what) => [what, before.since.get(what) ?? now]));
     const lasting = [...since].filter(([, first]) => now - first >= LASTING_MS).map(([what]) => what);
     if (lasting.some((what) => !before.lasting.includes(what)))
-      this.#options.log.warn({ peer: url }, `${differsIn(url, lasting)}. ${HOW_TO_AGREE}`);
+      this.#options.log.warn({ peer: url }, `${differsIn(url, lasting)}. ${WHY_IT_MATTERS}`);
     this.#seen.set(url, { ...comparison, turn, state, isUnreachable: false, since, lasting });
   }
 }
 
-const HOW_TO_AGREE =
-  'A caller can choose the least strict replica, so follow docs/guides/operations.md#replicas-that-differ';
+const WHY_IT_MATTERS = diagnosed('A caller can choose the least strict replica', 'PEER_DIFFERS');
 
 function differsIn(url: string, differences: readonly string[]): string {
   return `${url} differs from this KMS in ${differences.join(', ')}`;

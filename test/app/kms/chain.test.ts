@@ -33,6 +33,7 @@ import { MACHINE_KINDS } from '../../../src/cli/dev/platforms.js';
 import { DEVELOPMENT_KMS_IMAGE } from '../../../src/app/kms/simulated-evidence.js';
 import { portOf } from '../../support/recorded-kms.js';
 import { Replica } from '../../support/kms/replica.js';
+import { withRemedies } from '../../../src/cli/remedies.js';
 
 const DEVICE = createHash('sha256').update(developmentPpid(SEED)).digest('hex');
 const SOON = { timeout: 20_000 };
@@ -57,8 +58,8 @@ it.each(['old', 'epochs'] as const)(
 
     const advised = async (): Promise<string> => {
       await vi.waitFor(() => expect(advice).toHaveLength(1), SOON);
-      return String(advice.pop())
-        .replace(/.*dstack chain /, '')
+      return withRemedies(String(advice.pop()))
+        .replace(/.*`dstack chain (.*?)`.*/, '$1')
         .replace('<id of your device>', DEVICE);
     };
     /** Sends what the command prints, and waits the one second within which it must apply. */

@@ -117,7 +117,9 @@ describe('a backup', { timeout: 120_000 }, () => {
     const config = a.writeConfig();
     await expect(made(a)).rejects.toThrow('core.backup has changed since this KMS started');
     await expect(confirmBackup(a.call, old)).rejects.toThrow('is for the previous holders');
-    expect(await statusOf(a)).toMatch(/needs a restart +core.backup.holders.*warning +backup .*restart the KMS/s);
+    expect(await statusOf(a)).toMatch(
+      /needs a restart +core.backup.holders.*warning +backup .*BACKUP_SETTING_CHANGED/s,
+    );
 
     const givesOld = typedCall(async (method) => (method === 'CreateBackup' ? { backup: old } : { ready: true }));
     await expect(saveBackup(givesOld, a.path('old.json'), configuredHolders(config))).rejects.toThrow('other holders');
@@ -150,7 +152,7 @@ describe('replicas', { timeout: 120_000 }, () => {
     for (const wake of sleeping.splice(0)) wake();
     await expect.poll(() => page(c, '/metrics'), PATIENT).toContain(`dstack_kms_peer_differences{peer="${a.url}"} 1`);
     expect(await c.complaints()).toEqual([
-      `warning replicas differ: ${a.url} differs from this KMS in policy. A caller can choose the least strict replica, so follow docs/guides/operations.md#replicas-that-differ`,
+      `warning replicas differ: ${a.url} differs from this KMS in policy. A caller can choose the least strict replica: follow docs/guides/operations.md#replicas-that-differ`,
     ]);
     expect(JSON.parse(await page(c, '/ready'))).toMatchObject({ ready: true });
     expect((await getKmsStatus(c.call)).status).toBe(1);

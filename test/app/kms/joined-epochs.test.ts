@@ -52,7 +52,9 @@ it('Onboard makes a root after a leak, answers the same request alike, and the r
 
   const before = replica.policy;
   await replica.owner.register(await source.newest('CreateRootEpoch'));
-  expect((await onboard({ rotate: true, leaked: true }))['error']).toContain('it has leaked too: withdraw it');
+  expect((await onboard({ rotate: true, leaked: true }))['error']).toContain(
+    '[NEXT_ROOT_REGISTERED_AFTER_LEAK root_epoch=',
+  );
   replica.policy = before;
 
   const made = await onboard({ rotate: true, leaked: true });

@@ -166,7 +166,7 @@ describe('after the leak of a root', () => {
     const world = await after({}, ...stolen, ['create', 0, 'leaked'], ['register', 1], ['fetch', 0, 1], ['activate']);
     const marked = world.fleet.at(0);
     expect(marked.answers).toBe(false);
-    expect((await marked.epochs()).problems[0]).toContain('the thief may have it');
+    expect((await marked.epochs()).problems[0]).toContain('[ROOT_DIFFERS_AFTER_LEAK]');
     expect(await marked.check()).toContain('the thief may have it');
     expect((await discardEpoch(marked.call)).text.at(-1)).toContain('has now forgotten');
   });
@@ -179,7 +179,7 @@ describe('after the leak of a root', () => {
     }
     expect((await world.fleet.at(0).complaints()).join()).toContain('a leaked root is current again');
     await expect(world.fleet.at(0).epochs('CreateRootEpoch', { leaked: true })).rejects.toThrow(
-      'activate that root again',
+      '[NEXT_ROOT_SERVED_AFTER_LEAK root_epoch=',
     );
   });
 

@@ -67,7 +67,7 @@ it('the versions that a lost peer has shown stay barred after a restart', async 
 it("a rollback drops a silent peer's leak only after a false alarm, and says so", async () => {
   const site = await after('raise 0, mark 1, wait 0, kill 1, check 0, deliver 0 2');
   const confirm = (falseAlarm: boolean) => rollBackEpoch(site.replica.call, { appId: ID, appEpoch: 0, falseAlarm });
-  await expect(confirm(false)).rejects.toThrow('--false-alarm');
+  await expect(confirm(false)).rejects.toThrow('[LEAK_KNOWN_TO_PEER]');
   expect(await site.release(0)).toBeNull();
   expect((await confirm(true)).text).toContainEqual(expect.stringContaining('has forgotten the leak'));
   site.known.any = -1;

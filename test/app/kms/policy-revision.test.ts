@@ -90,7 +90,7 @@ describe.each(['own file', 'service'] as const)('%s', (where) => {
       return checks.filter(({ subject }) => ['key directory', 'self-authorization'].includes(subject));
     };
     await restore(snapshot);
-    const failed = { status: 'failed', says: expect.stringContaining('renumber --after 2') };
+    const failed = { status: 'failed', says: expect.stringContaining('[POLICY_LACKS_REVISION revision=2]') };
     expect(await rows()).toMatchObject([failed, failed]);
     await restore(JSON.stringify({ ...JSON.parse(newest), revision: 3 }));
     expect(await rows()).toMatchObject([{ status: 'ok' }, { status: 'ok' }]);

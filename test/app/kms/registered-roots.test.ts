@@ -38,7 +38,7 @@ it('a root that a chain has not confirmed yet is pending, and is neither replace
   await owner.register(sent);
   await expect.poll(() => kms.newest(), SOON).toEqual({ ...sent, state: 'pending' });
   await expect(kms.epochs('CreateRootEpoch', { replace: true })).rejects.toThrow('has not confirmed that yet');
-  await expect(kms.epochs('DiscardRootEpoch')).rejects.toThrow('withdraw it from the policy first');
+  await expect(kms.epochs('DiscardRootEpoch')).rejects.toThrow('[ROOT_STILL_REGISTERED root_epoch=');
   await confirm();
   await expect.poll(() => kms.newest(), SOON).toEqual({ ...sent, state: 'registered' });
   expect(await kms.check()).toBe('ok has root keys');
@@ -67,7 +67,7 @@ it('discarding a root that was never registered gives back the files that a KMS 
   const withoutEpochs = JSON.stringify({ ...JSON.parse(registered), rootEpochs: undefined });
   await expect(discardEpoch(kms.call)).rejects.toThrow('no root is pending');
   await kms.owner.register(await kms.newest('CreateRootEpoch'));
-  await expect(discardEpoch(kms.call)).rejects.toThrow('withdraw it from the policy first');
+  await expect(discardEpoch(kms.call)).rejects.toThrow('[ROOT_STILL_REGISTERED root_epoch=');
 
   kms.policy = withoutEpochs;
   expect(await kms.check()).toMatch(/^failed .*the root keys were rotated.*dstack kms epochs discard/);

@@ -29,19 +29,24 @@ it("yesterday's policy file releases nothing until a rollback, and epoch 1 keeps
   expect(existsSync(kms.path(...RECORD))).toBe(false);
   const root = await kms.rotate();
   const second = await kms.key(APP);
-  await expect(rollBackEpoch(kms.call, { rootEpoch: 0 })).rejects.toThrow('change the policy first');
+  await expect(rollBackEpoch(kms.call, { rootEpoch: 0 })).rejects.toThrow('[ROOT_EPOCH_NOT_NAMED]');
 
   kms.policy = yesterday;
   expect(await reloadKms(kms.call)).toMatchObject({ status: 1 });
   await kms.kill();
-  const advice =
-    'to 0, so this KMS releases nothing: put the newest policy back, since an old copy may lack revocations. Only if you went back on purpose, confirm it with `dstack kms epochs rollback';
+  const advice = 'to 0, so this KMS releases nothing [ROOT_WENT_BACK root_epoch=0]';
   expect(await kms.check()).toMatch(/^failed .*went back/);
   await kms.start();
   expect(await kms.complaints()).toContainEqual(containing('failed the policy went back to a retired root'));
   await expect(kms.key(APP)).rejects.toThrow();
   expect(await listEpochs(kms.call)).toMatchObject({ status: 1, text: expect.arrayContaining([containing(advice)]) });
   await expect(kms.epochs('CreateRootEpoch', { replace: true })).rejects.toThrow(advice);
+  const diagnostics = [{ code: 'ROOT_WENT_BACK', facts: [{ name: 'root_epoch', value: '0' }] }];
+  expect(await kms.epochs()).toMatchObject({ diagnostics });
+  expect(await kms.call('Reload')).toMatchObject({ diagnostics });
+  expect(await kms.call('GetStatus')).toMatchObject({
+    checks: expect.arrayContaining([expect.objectContaining({ diagnostics })]),
+  });
 
   expect(await rollBackEpoch(kms.call, { rootEpoch: 0 })).toMatchObject({ status: 0 });
   expect(auditText(kms, 'epoch-1')).toMatch(/"event":"rollback","peer":"[^"]*","from":1,"to":0/);
@@ -188,9 +193,9 @@ it('an app epoch does not go back, also after a restart, and other applications 
   const [yesterday, first, appId] = [kms.policy, await kms.key(APP), hex(APP.appId)];
   kms.setAppEpoch(APP, 1);
   expect(await kms.key(APP)).toMatchObject({ appEpoch: 1 });
-  await expect(rollBackEpoch(kms.call, { appId, appEpoch: 0 })).rejects.toThrow('change the policy first');
+  await expect(rollBackEpoch(kms.call, { appId, appEpoch: 0 })).rejects.toThrow('[APP_EPOCH_NOT_NAMED]');
   kms.policy = yesterday;
-  const advice = `rollback --app-id ${appId} --app-epoch 0`;
+  const advice = `[APP_EPOCH_WENT_BACK app_id=${appId} app_epoch=0]`;
   expect(await reloadKms(kms.call)).toMatchObject({ status: 1, text: expect.arrayContaining([containing(advice)]) });
   await kms.kill();
   expect(await kms.check()).toMatch(/^failed .*went back from app epoch 1 to 0/);

@@ -84,6 +84,6 @@ it('a registration that is not confirmed is a problem only for a KMS without tha
 it('advises no rollback to a root that has leaked', () => {
   const { served } = servedOf('ABC');
   const roots = { firstSafeEpoch: () => 1 };
-  expect(served.rootRollback(roots, 0)).toMatch(/which has leaked: put the newest policy back$/);
-  expect(served.rootRollback(roots, 1)).toContain('rollback --root-epoch 1');
+  expect(served.rootRollback(roots, 0)).toMatch(/which has leaked \[ROOT_WENT_BACK_TO_LEAK\]$/);
+  expect(served.rootRollback(roots, 1)).toContain('[ROOT_WENT_BACK root_epoch=1]');
 });

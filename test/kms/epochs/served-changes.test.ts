@@ -58,8 +58,8 @@ it('the first root is written once', async () => {
 
 it('a rollback can be confirmed only to a root that has not leaked', () => {
   const [{ served }, roots] = [servedOf('ABC'), new Keyring(afterLeakAt('ABC', 1), 2)];
-  expect(served.rootRollback(roots, 0)).toMatch(/which has leaked: put the newest policy back$/);
-  expect(served.rootRollback(roots, 1)).toContain('dstack kms epochs rollback --root-epoch 1');
+  expect(served.rootRollback(roots, 0)).toMatch(/which has leaked \[ROOT_WENT_BACK_TO_LEAK\]$/);
+  expect(served.rootRollback(roots, 1)).toContain('[ROOT_WENT_BACK root_epoch=1]');
 });
 
 it("a peer's versions are blocked only under the same recorded leak, and raise no epoch", async () => {

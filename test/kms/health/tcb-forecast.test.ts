@@ -138,7 +138,7 @@ it('a host whose quotes carry no certificate is announced too', async () => {
 });
 
 it.each([
-  [['app'], 'first see in docs/reference/hosts.md', false],
+  [['app'], '[FIRMWARE_OLD_UNDER_APP]', false],
   [['kms', 'app'], 'another KMS has run on it, and an update of its firmware can lose that replica', false],
   [['self', 'kms', 'app'], 'this KMS runs on it, and an update of its firmware can lose that replica', true],
 ] as const)('says what an update costs on a host of %j', async (tenants, advice, isOwn) => {

@@ -6,7 +6,7 @@ import { messageChain } from '../../../src/lib/errors/base.js';
 import { PolicyError } from '../../../src/lib/errors/policy-error.js';
 
 const info = { deviceId: 'dd'.repeat(32) } as BootInfo;
-const ADVICE = `: verify and allow the device ${info.deviceId} by docs/guides/host-maintenance.md#a-machine-on-another-host`;
+const ADVICE = `: verify and allow the device ${info.deviceId} [DEVICE_NOT_LISTED device_id=${info.deviceId}]`;
 
 it.each([
   ['NOT_REGISTERED', 'KMS is not allowed to boot on this device', ADVICE],

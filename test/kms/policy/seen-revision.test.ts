@@ -32,7 +32,7 @@ describe('after revision 5', () => {
   ])('%s is refused, until revision 5 is back', (_, offered) => {
     const seen = having();
     expect(() => seen.accept(offered)).toThrow(PolicyWentBack);
-    expect(() => seen.accept(offered)).toThrow('dstack policy renumber --after 5');
+    expect(() => seen.accept(offered)).toThrow('[POLICY_LACKS_REVISION revision=5]');
     expect([seen.highest, seen.isRefusing]).toEqual([at(5), true]);
     seen.accept(at(5));
     expect(seen.isRefusing).toBe(false);

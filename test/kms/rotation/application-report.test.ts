@@ -66,7 +66,7 @@ async function report({
 }
 
 it.each<[string, Situation, RegExp, RegExp]>([
-  ['a file', FILE, /pin: agent, old, new, unseen, \w+ \(the gateway\)\..*dstack policy stay/, /ask every replica/],
+  ['a file', FILE, /pin: agent, old, new, unseen, \w+ \(the gateway\)\..*APP_STRANDED_BY_FILE/, /ask every replica/],
   ['stays', { ...FILE, stays: ALL, history: { extent: 'part' } }, /^$/, /Only a part/],
   ['a stay on the next root', { ...FILE, stays: { ...ALL, new: 1 } }, /pin: new\./, /replica/],
   ['a file without a gateway', { ...FILE, gatewayAppId: '' }, /^activating.*pin: old/, /replica/],
@@ -76,11 +76,16 @@ it.each<[string, Situation, RegExp, RegExp]>([
     /^doubt.*pin: agent, old/,
     /No audit log/,
   ],
-  ['a service and no log', { ...AS_SERVICE, history: NO_HISTORY }, /cannot name them.*appRootEpoch/, /No audit log/],
+  [
+    'a service and no log',
+    { ...AS_SERVICE, history: NO_HISTORY },
+    /cannot name them.*APP_STRANDED_BY_SERVICE/,
+    /No audit log/,
+  ],
   [
     'a contract',
     asChain(async () => undefined),
-    /gateway\), agent, old, new, unknown\..*contract cannot/,
+    /gateway\), agent, old, new, unknown\..*APP_STRANDED_BY_CONTRACT/,
     /their disk: old\./,
   ],
   [

@@ -103,20 +103,20 @@ function table(name: string, command: (rotation: RootRotation) => Promise<unknow
 
 table('creating a root', (rotation) => rotation.create(false), [
   [{ held: 'AB', served: 'AB' }, 'AB|?'],
-  [{ held: 'AB', served: 'AB', registry: 'AB|C' }, 'AB', 'is registered already: fetch'],
+  [{ held: 'AB', served: 'AB', registry: 'AB|C' }, 'AB', '[NEXT_ROOT_REGISTERED root_epoch='],
   [{ held: 'A|B' }, 'A|B'],
   [{ held: 'A|B', registry: 'AB' }, 'AB|?'],
   [{ held: 'A', head: 'A' }, 'A|?'],
   [{ held: 'A', head: 'A|B' }, 'A', 'has not confirmed that yet'],
   [{ held: 'A', head: 'A|B', setAside: 'B' }, 'A|B'],
-  [{ held: 'A', registry: 'A|B' }, 'A', 'is registered already: fetch'],
+  [{ held: 'A', registry: 'A|B' }, 'A', '[NEXT_ROOT_REGISTERED root_epoch='],
   [{ held: 'A', registry: 'X' }, 'A', 'not the registered ones'],
-  [{ held: 'A', registry: null }, 'A', 'register root epoch 0'],
+  [{ held: 'A', registry: null }, 'A', '[FIRST_ROOT_NOT_REGISTERED]'],
   [{ held: 'A|B', served: 'AB' }, 'A|B', 'went back'],
   [{ held: 'A', config: { persist: false } }, 'A', 'core.persist is false'],
   [{ held: 'A', policy: refusing }, 'A', 'not listed'],
   [{ held: 'A', policy: refusing, config: { enforceSelfAuthorization: false } }, 'A|?'],
-  [{ held: 'A', registry: null, config: { enforceSelfAuthorization: false } }, 'A', 'register root epoch 0'],
+  [{ held: 'A', registry: null, config: { enforceSelfAuthorization: false } }, 'A', '[FIRST_ROOT_NOT_REGISTERED]'],
 ]);
 
 table('replacing a root', (rotation) => rotation.create(true), [
@@ -129,8 +129,8 @@ table('replacing a root', (rotation) => rotation.create(true), [
 table('discarding a root', (rotation) => rotation.discard(), [
   [{ held: 'AB|C' }, 'AB'],
   [{ held: 'AB' }, 'AB', 'no root is pending'],
-  [{ held: 'A|B', registry: 'A|B' }, 'A|B', 'withdraw it from the policy first'],
-  [{ held: 'A|B', head: 'A|B' }, 'A|B', 'withdraw it from the policy first'],
+  [{ held: 'A|B', registry: 'A|B' }, 'A|B', '[ROOT_STILL_REGISTERED root_epoch=1]'],
+  [{ held: 'A|B', head: 'A|B' }, 'A|B', '[ROOT_STILL_REGISTERED root_epoch=1]'],
 ]);
 
 table('fetching roots', (rotation) => rotation.fetch({ sourceUrl: 'https://localhost' }), [
@@ -155,8 +155,8 @@ describe('a rollback', () => {
     [{ held: 'ABC', registry: 'AB' }, 'AB|C'],
     [{ held: 'AB|C', served: 'ABC' }, 'AB|C'],
     [{ held: 'AB', served: 'AB' }, 'AB', 'is not earlier'],
-    [{ held: 'ABC', served: 'ABC' }, 'ABC', 'change the policy first'],
-    [{ held: 'ABC', served: 'ABC', registry: null }, 'ABC', 'change the policy first'],
+    [{ held: 'ABC', served: 'ABC' }, 'ABC', '[ROOT_EPOCH_NOT_NAMED]'],
+    [{ held: 'ABC', served: 'ABC', registry: null }, 'ABC', '[ROOT_EPOCH_NOT_NAMED]'],
     [{ held: 'ABC', served: 'ABC', registry: 'AX' }, 'ABC', 'not the registered ones'],
   ]);
 

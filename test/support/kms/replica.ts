@@ -27,6 +27,7 @@ import { eitherCall, type JsonCall } from './either-call.js';
 import { bootstrapFirst, createRootedKms, hasApplications, makeFirstRoot } from './first-root.js';
 import { post, register, serving } from './onboard-client.js';
 import { fileGovernance, type Governance, type ListedRoot } from './rotation.js';
+import { withRemedies } from '../../../src/cli/remedies.js';
 
 /** Called by `stopAll`. */
 export const stops: (() => Promise<unknown>)[] = [];
@@ -324,12 +325,12 @@ export class Replica {
     const checks = await look();
     return checks
       .filter(({ status }) => status !== 'ok')
-      .map(({ status, reason, detail }) => `${status} ${reason}: ${detail}`);
+      .map(({ status, reason, detail }) => withRemedies(`${status} ${reason}: ${detail}`));
   }
 
   /** What `dstack kms check` says of the key directory, as `status text`. */
   async check(): Promise<string> {
     const { status, says } = await tryKeyDirectory(parseKmsConfig(this.#settings, 'test configuration'));
-    return `${status} ${says}`;
+    return withRemedies(`${status} ${says}`);
   }
 }

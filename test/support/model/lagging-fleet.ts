@@ -137,7 +137,7 @@ export class LaggingFleet {
       if (!site.replica.isServing || (await site.sealingKey().then(() => site.known.own > site.entry.mark))) return;
       await rollBackEpoch(site.replica.call, { appId: ID, appEpoch: site.entry.epoch }).then(
         () => this.#count('rollback'),
-        (error: Error) => expect(error.message).toMatch(/no later app epoch|--false-alarm|change the policy first/),
+        (error: Error) => expect(error.message).toMatch(/no later app epoch|LEAK_KNOWN_TO_PEER|APP_EPOCH_NOT_NAMED/),
       );
     },
     /** Nobody tells the replicas to compare. */

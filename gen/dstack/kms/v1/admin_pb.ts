@@ -17,7 +17,7 @@ import type { Message } from "@bufbuild/protobuf";
  * Describes the file dstack/kms/v1/admin.proto.
  */
 export const file_dstack_kms_v1_admin: GenFile = /*@__PURE__*/
-  fileDesc("Chlkc3RhY2sva21zL3YxL2FkbWluLnByb3RvEg1kc3RhY2sua21zLnYxIkEKFkNsZWFySW1hZ2VDYWNoZVJlcXVlc3QSEgoKaW1hZ2VfaGFzaBgBIAEoCRITCgtjb25maWdfaGFzaBgCIAEoCSLPBAoRR2V0U3RhdHVzUmVzcG9uc2USDAoEbGlmZRgBIAEoCRIPCgd2ZXJzaW9uGAIgASgJEg0KBXJlYWR5GAMgASgIEi0KBmNoZWNrcxgEIAMoCzIdLmRzdGFjay5rbXMudjEuUmVhZGluZXNzQ2hlY2sSEwoLazI1Nl9wdWJrZXkYBSABKAwSEAoIaGFuZG92ZXIYBiABKAkSHQoVaGFuZG92ZXJfc2Vjb25kc19sZWZ0GAcgASgNEhUKDXBvbGljeV9kaWdlc3QYCSABKAkSNQoPc2hhcmVkX3NldHRpbmdzGAogAygLMhwuZHN0YWNrLmttcy52MS5TaGFyZWRTZXR0aW5nEhIKCnJvb3RfZXBvY2gYCyABKA0SGAoQaGVsZF9yb290X2hhc2hlcxgMIAMoDBIWCg5iYWNrZWRfdXBfaGFzaBgNIAEoDBIUCgxuZWVkX3Jlc3RhcnQYDiADKAkSLAoFcGVlcnMYDyADKAsyHS5kc3RhY2sua21zLnYxLlBlZXJDb21wYXJpc29uEjQKDmF1ZGl0X2ZvcmVjYXN0GBAgASgLMhwuZHN0YWNrLmttcy52MS5BdWRpdEZvcmVjYXN0EjYKD3BvbGljeV9yZXZpc2lvbhgRIAEoCzIdLmRzdGFjay5rbXMudjEuUG9saWN5UmV2aXNpb24SPwoRc2VydmljZV9yZXZpc2lvbnMYEiADKAsyHi5kc3RhY2sua21zLnYxLlNlcnZpY2VSZXZpc2lvbkIEkLUYAUoECAgQCVIKd2Vha25lc3NlcyJDCg5Qb2xpY3lSZXZpc2lvbhIOCgZudW1iZXIYASABKA0SDAoEaGFzaBgCIAEoCRITCgtpc19yZWZ1c2luZxgDIAEoCCIvCg9TZXJ2aWNlUmV2aXNpb24SDgoGbnVtYmVyGAEgASgNEgwKBGhhc2gYAiABKAkiaAoNQXVkaXRGb3JlY2FzdBIVCg1ieXRlc19wZXJfZGF5GAEgASgEEhEKCWRheXNfbGVmdBgCIAEoDRIWCg5yZXRlbnRpb25fZGF5cxgDIAEoDRIVCg1sYWNraW5nX2J5dGVzGAQgASgEIiwKDVNoYXJlZFNldHRpbmcSDAoEbmFtZRgBIAEoCRINCgV2YWx1ZRgCIAEoCSJICg5QZWVyQ29tcGFyaXNvbhILCgN1cmwYASABKAkSEwoLZGlmZmVyZW5jZXMYAiADKAkSFAoMbm90X2NvbXBhcmVkGAMgASgJIm4KDlJlYWRpbmVzc0NoZWNrEgwKBG5hbWUYASABKAkSDgoGc3RhdHVzGAIgASgJEg4KBnJlYXNvbhgDIAEoCRIOCgZkZXRhaWwYBCABKAkSHgoQcmlza3NfcmV2b2NhdGlvbhgFIAEoCEIEkLUYASJnCg5SZWxvYWRSZXNwb25zZRIPCgdjaGFuZ2VzGAEgAygJEhQKDG5lZWRfcmVzdGFydBgCIAMoCRIQCghwcm9ibGVtcxgDIAMoCRIcCg5lcG9jaF9wcm9ibGVtcxgEIAMoCUIEkLUYASJ0ChJBY2tub3dsZWRnZVJlcXVlc3QSDgoGYmFja3VwGAEgASgJEg0KBWFsYXJtGAIgASgJEjAKCGFyY2hpdmVkGAMgASgLMh4uZHN0YWNrLmttcy52MS5BcmNoaXZlZFJlY29yZHMSDQoFY2xvY2sYBCABKAQiHAoMRHJhaW5SZXF1ZXN0EgwKBHVuZG8YASABKAgiKwoYU2V0SGFuZG92ZXJXaW5kb3dSZXF1ZXN0Eg8KB3NlY29uZHMYASABKA0iQAoUTGlzdFJlZnVzYWxzUmVzcG9uc2USKAoIcmVmdXNhbHMYASADKAsyFi5kc3RhY2sua21zLnYxLlJlZnVzYWwiogIKB1JlZnVzYWwSDAoEcm9sZRgBIAEoCRIQCghwbGF0Zm9ybRgCIAEoCRIOCgZhcHBfaWQYAyABKAwSFAoMY29tcG9zZV9oYXNoGAQgASgMEhUKDW9zX2ltYWdlX2hhc2gYBSABKAwSEQoJZGV2aWNlX2lkGAYgASgMEhUKDW1yX2FnZ3JlZ2F0ZWQYByABKAwSLQoHcmVhc29ucxgIIAMoCzIcLmRzdGFjay5rbXMudjEuUmVmdXNhbFJlYXNvbhIvCgt0b19yZWdpc3RlchgJIAMoCzIaLmRzdGFjay5rbXMudjEuUG9saWN5RW50cnkSDQoFY291bnQYCiABKA0SEAoIZmlyc3RfYXQYCyABKAQSDwoHbGFzdF9hdBgMIAEoBCIrCg1SZWZ1c2FsUmVhc29uEgwKBGNvZGUYASABKAkSDAoEdGV4dBgCIAEoCSIqCgtQb2xpY3lFbnRyeRINCgVwbGFjZRgBIAEoCRIMCgR0ZXh0GAIgASgJIiYKFENoZWNrQXBwRXBvY2hSZXF1ZXN0Eg4KBmFwcF9pZBgBIAEoDCI4ChVDaGVja0FwcEVwb2NoUmVzcG9uc2USEAoIcHJvYmxlbXMYASADKAkSDQoFbm90ZXMYAiADKAkiKgoXTGlzdEFwcGxpY2F0aW9uc1JlcXVlc3QSDwoHYXBwX2lkcxgBIAMoCSKjAgoYTGlzdEFwcGxpY2F0aW9uc1Jlc3BvbnNlEiYKB2NhbGxlcnMYASADKAsyFS5kc3RhY2sua21zLnYxLkNhbGxlchIOCgZleHRlbnQYAiABKAkSEwoLcG9saWN5X2tpbmQYAyABKAkSFAoHZ2F0ZXdheRgEIAEoCUgAiAEBEhIKCmNhbmRpZGF0ZXMYBSADKAkSIgoFc3RheXMYBiADKAsyEy5kc3RhY2sua21zLnYxLlN0YXkSDgoGc2lsZW50GAcgAygJEg8KB2Ryb3BwZWQYCCADKAkSGAoLb2xkZXN0X3N0YXkYCSABKA1IAYgBARIVCg1vbGRlc3Rfc2VydmVkGAogASgNQgoKCF9nYXRld2F5Qg4KDF9vbGRlc3Rfc3RheSKxAQoGQ2FsbGVyEgwKBHRpbWUYASABKAQSDwoHcmVsZWFzZRgCIAEoCRIOCgZhcHBfaWQYAyABKAkSEwoLaW5zdGFuY2VfaWQYBCABKAkSDgoGY2xpZW50GAUgASgJEhIKCnJvb3RfZXBvY2gYBiABKA0SEgoKaXNfZ2F0ZXdheRgHIAEoCBIUCgxjb21wb3NlX2hhc2gYCCABKAkSFQoNb3NfaW1hZ2VfaGFzaBgJIAEoCSIqCgRTdGF5Eg4KBmFwcF9pZBgBIAEoCRISCgpyb290X2Vwb2NoGAIgASgNIjkKFkNyZWF0ZVJvb3RFcG9jaFJlcXVlc3QSDwoHcmVwbGFjZRgBIAEoCBIOCgZsZWFrZWQYAiABKAgiWQoWRmV0Y2hSb290RXBvY2hzUmVxdWVzdBISCgpzb3VyY2VfdXJsGAEgASgJEhQKDHNvdXJjZV90b2tlbhgCIAEoCRIVCg1sYXVuY2hfdGlja2V0GAMgASgJIo8BChRSb2xsQmFja0Vwb2NoUmVxdWVzdBIXCgpyb290X2Vwb2NoGAEgASgNSACIAQESDgoGYXBwX2lkGAIgASgMEhYKCWFwcF9lcG9jaBgDIAEoDUgBiAEBEhkKC2ZhbHNlX2FsYXJtGAQgASgIQgSQtRgBQg0KC19yb290X2Vwb2NoQgwKCl9hcHBfZXBvY2gisgEKElJvb3RFcG9jaHNSZXNwb25zZRIoCgZlcG9jaHMYASADKAsyGC5kc3RhY2sua21zLnYxLlJvb3RFcG9jaBIQCghwcm9ibGVtcxgCIAMoCRINCgVub3RlcxgDIAMoCRIcChRhcHBsaWNhdGlvbl9wcm9ibGVtcxgEIAMoCRIzCghmaW5kaW5ncxgFIAMoCzIbLmRzdGFjay5rbXMudjEuRXBvY2hGaW5kaW5nQgSQtRgBIjgKDEVwb2NoRmluZGluZxIMCgRjb2RlGAEgASgJEgwKBHBlZXIYAiABKAkSDAoEdGV4dBgDIAEoCSKKAQoJUm9vdEVwb2NoEg0KBWVwb2NoGAEgASgNEg0KBXN0YXRlGAIgASgJEhEKCWNhX3B1YmtleRgDIAEoDBITCgtrMjU2X3B1YmtleRgEIAEoDBISCgpjaGFpbl9oYXNoGAUgASgMEhMKC2F0dGVzdGF0aW9uGAYgASgMEg4KBmxlYWtlZBgHIAEoCCJVChNSZWFkQXVkaXRMb2dSZXF1ZXN0EhIKCnJvb3RfZXBvY2gYASABKA0SDAoEZmlsZRgCIAEoCRIOCgZvZmZzZXQYAyABKA0SDAoEc2lnbhgEIAEoCCLGAQoUUmVhZEF1ZGl0TG9nUmVzcG9uc2USKwoEbG9ncxgBIAMoCzIdLmRzdGFjay5rbXMudjEuU3RvcmVkQXVkaXRMb2cSKQoGYWxhcm1zGAIgAygLMhkuZHN0YWNrLmttcy52MS5BdWRpdEFsYXJtEhAKCHByb2JsZW1zGAMgAygJEgwKBGRhdGEYBCABKAwSDAoEc2l6ZRgFIAEoDRIVCg1wcmV2aW91c19maWxlGAYgASgJEhEKCW5leHRfZmlsZRgHIAEoCSJwCg5TdG9yZWRBdWRpdExvZxISCgpyb290X2Vwb2NoGAEgASgNEgsKA2xvZxgCIAEoCRISCgpmaXJzdF9maWxlGAMgASgJEhEKCWxhc3RfZmlsZRgEIAEoCRIWCg5zaWduZWRfcmVjb3JkcxgFIAEoBCJMCgpBdWRpdEFsYXJtEgsKA2xvZxgBIAEoCRILCgN1cmwYAiABKAkSEwoLcmVwbGFjZWRfYnkYAyABKAkSDwoHcmVjb3JkcxgEIAEoBCJJCg9BcmNoaXZlZFJlY29yZHMSCwoDbG9nGAEgASgJEg0KBWZpcnN0GAIgASgEEgwKBGxhc3QYAyABKAQSDAoEaGVhZBgEIAEoCTL1DAoFQWRtaW4SUAoPQ2xlYXJJbWFnZUNhY2hlEiUuZHN0YWNrLmttcy52MS5DbGVhckltYWdlQ2FjaGVSZXF1ZXN0GhYuZ29vZ2xlLnByb3RvYnVmLkVtcHR5EkUKCUdldFN0YXR1cxIWLmdvb2dsZS5wcm90b2J1Zi5FbXB0eRogLmRzdGFjay5rbXMudjEuR2V0U3RhdHVzUmVzcG9uc2USPwoGUmVsb2FkEhYuZ29vZ2xlLnByb3RvYnVmLkVtcHR5Gh0uZHN0YWNrLmttcy52MS5SZWxvYWRSZXNwb25zZRI8CgVEcmFpbhIbLmRzdGFjay5rbXMudjEuRHJhaW5SZXF1ZXN0GhYuZ29vZ2xlLnByb3RvYnVmLkVtcHR5EksKDExpc3RSZWZ1c2FscxIWLmdvb2dsZS5wcm90b2J1Zi5FbXB0eRojLmRzdGFjay5rbXMudjEuTGlzdFJlZnVzYWxzUmVzcG9uc2USSwoMQ3JlYXRlQmFja3VwEhYuZ29vZ2xlLnByb3RvYnVmLkVtcHR5GiMuZHN0YWNrLmttcy52MS5DcmVhdGVCYWNrdXBSZXNwb25zZRJICgtBY2tub3dsZWRnZRIhLmRzdGFjay5rbXMudjEuQWNrbm93bGVkZ2VSZXF1ZXN0GhYuZ29vZ2xlLnByb3RvYnVmLkVtcHR5ElQKEVNldEhhbmRvdmVyV2luZG93EicuZHN0YWNrLmttcy52MS5TZXRIYW5kb3ZlcldpbmRvd1JlcXVlc3QaFi5nb29nbGUucHJvdG9idWYuRW1wdHkSSwoOTGlzdFJvb3RFcG9jaHMSFi5nb29nbGUucHJvdG9idWYuRW1wdHkaIS5kc3RhY2sua21zLnYxLlJvb3RFcG9jaHNSZXNwb25zZRJaCg1DaGVja0FwcEVwb2NoEiMuZHN0YWNrLmttcy52MS5DaGVja0FwcEVwb2NoUmVxdWVzdBokLmRzdGFjay5rbXMudjEuQ2hlY2tBcHBFcG9jaFJlc3BvbnNlEmMKEExpc3RBcHBsaWNhdGlvbnMSJi5kc3RhY2sua21zLnYxLkxpc3RBcHBsaWNhdGlvbnNSZXF1ZXN0GicuZHN0YWNrLmttcy52MS5MaXN0QXBwbGljYXRpb25zUmVzcG9uc2USWwoPQ3JlYXRlUm9vdEVwb2NoEiUuZHN0YWNrLmttcy52MS5DcmVhdGVSb290RXBvY2hSZXF1ZXN0GiEuZHN0YWNrLmttcy52MS5Sb290RXBvY2hzUmVzcG9uc2USWwoPRmV0Y2hSb290RXBvY2hzEiUuZHN0YWNrLmttcy52MS5GZXRjaFJvb3RFcG9jaHNSZXF1ZXN0GiEuZHN0YWNrLmttcy52MS5Sb290RXBvY2hzUmVzcG9uc2USTQoQRGlzY2FyZFJvb3RFcG9jaBIWLmdvb2dsZS5wcm90b2J1Zi5FbXB0eRohLmRzdGFjay5rbXMudjEuUm9vdEVwb2Noc1Jlc3BvbnNlElcKDVJvbGxCYWNrRXBvY2gSIy5kc3RhY2sua21zLnYxLlJvbGxCYWNrRXBvY2hSZXF1ZXN0GiEuZHN0YWNrLmttcy52MS5Sb290RXBvY2hzUmVzcG9uc2USVwoMUmVhZEF1ZGl0TG9nEiIuZHN0YWNrLmttcy52MS5SZWFkQXVkaXRMb2dSZXF1ZXN0GiMuZHN0YWNrLmttcy52MS5SZWFkQXVkaXRMb2dSZXNwb25zZRJLCglHZXRLbXNLZXkSHy5kc3RhY2sua21zLnYxLkdldEttc0tleVJlcXVlc3QaHS5kc3RhY2sua21zLnYxLkttc0tleVJlc3BvbnNlEl4KEkdldFNlc3Npb25FdmlkZW5jZRIoLmRzdGFjay5rbXMudjEuR2V0U2Vzc2lvbkV2aWRlbmNlUmVxdWVzdBoeLmRzdGFjay5rbXMudjEuU2Vzc2lvbkV2aWRlbmNlEk4KE0dldFNlc3Npb25DaGFsbGVuZ2USFi5nb29nbGUucHJvdG9idWYuRW1wdHkaHy5kc3RhY2sua21zLnYxLlNlc3Npb25DaGFsbGVuZ2USVAoLQmluZFNlc3Npb24SIS5kc3RhY2sua21zLnYxLkJpbmRTZXNzaW9uUmVxdWVzdBoiLmRzdGFjay5rbXMudjEuQmluZFNlc3Npb25SZXNwb25zZUIVWhNkc3RhY2sva21zL3YxO2ttc3YxYgZwcm90bzM", [file_dstack_kms_v1_backup, file_dstack_kms_v1_kms, file_dstack_options_v1_options, file_google_protobuf_empty]);
+  fileDesc("Chlkc3RhY2sva21zL3YxL2FkbWluLnByb3RvEg1kc3RhY2sua21zLnYxIkEKFkNsZWFySW1hZ2VDYWNoZVJlcXVlc3QSEgoKaW1hZ2VfaGFzaBgBIAEoCRITCgtjb25maWdfaGFzaBgCIAEoCSLPBAoRR2V0U3RhdHVzUmVzcG9uc2USDAoEbGlmZRgBIAEoCRIPCgd2ZXJzaW9uGAIgASgJEg0KBXJlYWR5GAMgASgIEi0KBmNoZWNrcxgEIAMoCzIdLmRzdGFjay5rbXMudjEuUmVhZGluZXNzQ2hlY2sSEwoLazI1Nl9wdWJrZXkYBSABKAwSEAoIaGFuZG92ZXIYBiABKAkSHQoVaGFuZG92ZXJfc2Vjb25kc19sZWZ0GAcgASgNEhUKDXBvbGljeV9kaWdlc3QYCSABKAkSNQoPc2hhcmVkX3NldHRpbmdzGAogAygLMhwuZHN0YWNrLmttcy52MS5TaGFyZWRTZXR0aW5nEhIKCnJvb3RfZXBvY2gYCyABKA0SGAoQaGVsZF9yb290X2hhc2hlcxgMIAMoDBIWCg5iYWNrZWRfdXBfaGFzaBgNIAEoDBIUCgxuZWVkX3Jlc3RhcnQYDiADKAkSLAoFcGVlcnMYDyADKAsyHS5kc3RhY2sua21zLnYxLlBlZXJDb21wYXJpc29uEjQKDmF1ZGl0X2ZvcmVjYXN0GBAgASgLMhwuZHN0YWNrLmttcy52MS5BdWRpdEZvcmVjYXN0EjYKD3BvbGljeV9yZXZpc2lvbhgRIAEoCzIdLmRzdGFjay5rbXMudjEuUG9saWN5UmV2aXNpb24SPwoRc2VydmljZV9yZXZpc2lvbnMYEiADKAsyHi5kc3RhY2sua21zLnYxLlNlcnZpY2VSZXZpc2lvbkIEkLUYAUoECAgQCVIKd2Vha25lc3NlcyJDCg5Qb2xpY3lSZXZpc2lvbhIOCgZudW1iZXIYASABKA0SDAoEaGFzaBgCIAEoCRITCgtpc19yZWZ1c2luZxgDIAEoCCIvCg9TZXJ2aWNlUmV2aXNpb24SDgoGbnVtYmVyGAEgASgNEgwKBGhhc2gYAiABKAkiaAoNQXVkaXRGb3JlY2FzdBIVCg1ieXRlc19wZXJfZGF5GAEgASgEEhEKCWRheXNfbGVmdBgCIAEoDRIWCg5yZXRlbnRpb25fZGF5cxgDIAEoDRIVCg1sYWNraW5nX2J5dGVzGAQgASgEIiwKDVNoYXJlZFNldHRpbmcSDAoEbmFtZRgBIAEoCRINCgV2YWx1ZRgCIAEoCSJICg5QZWVyQ29tcGFyaXNvbhILCgN1cmwYASABKAkSEwoLZGlmZmVyZW5jZXMYAiADKAkSFAoMbm90X2NvbXBhcmVkGAMgASgJIqQBCg5SZWFkaW5lc3NDaGVjaxIMCgRuYW1lGAEgASgJEg4KBnN0YXR1cxgCIAEoCRIOCgZyZWFzb24YAyABKAkSDgoGZGV0YWlsGAQgASgJEh4KEHJpc2tzX3Jldm9jYXRpb24YBSABKAhCBJC1GAESNAoLZGlhZ25vc3RpY3MYBiADKAsyGS5kc3RhY2sua21zLnYxLkRpYWdub3N0aWNCBJC1GAEiSAoKRGlhZ25vc3RpYxIMCgRjb2RlGAEgASgJEiwKBWZhY3RzGAIgAygLMh0uZHN0YWNrLmttcy52MS5EaWFnbm9zdGljRmFjdCItCg5EaWFnbm9zdGljRmFjdBIMCgRuYW1lGAEgASgJEg0KBXZhbHVlGAIgASgJIp0BCg5SZWxvYWRSZXNwb25zZRIPCgdjaGFuZ2VzGAEgAygJEhQKDG5lZWRfcmVzdGFydBgCIAMoCRIQCghwcm9ibGVtcxgDIAMoCRIcCg5lcG9jaF9wcm9ibGVtcxgEIAMoCUIEkLUYARI0CgtkaWFnbm9zdGljcxgFIAMoCzIZLmRzdGFjay5rbXMudjEuRGlhZ25vc3RpY0IEkLUYASJ0ChJBY2tub3dsZWRnZVJlcXVlc3QSDgoGYmFja3VwGAEgASgJEg0KBWFsYXJtGAIgASgJEjAKCGFyY2hpdmVkGAMgASgLMh4uZHN0YWNrLmttcy52MS5BcmNoaXZlZFJlY29yZHMSDQoFY2xvY2sYBCABKAQiHAoMRHJhaW5SZXF1ZXN0EgwKBHVuZG8YASABKAgiKwoYU2V0SGFuZG92ZXJXaW5kb3dSZXF1ZXN0Eg8KB3NlY29uZHMYASABKA0iQAoUTGlzdFJlZnVzYWxzUmVzcG9uc2USKAoIcmVmdXNhbHMYASADKAsyFi5kc3RhY2sua21zLnYxLlJlZnVzYWwi2AIKB1JlZnVzYWwSDAoEcm9sZRgBIAEoCRIQCghwbGF0Zm9ybRgCIAEoCRIOCgZhcHBfaWQYAyABKAwSFAoMY29tcG9zZV9oYXNoGAQgASgMEhUKDW9zX2ltYWdlX2hhc2gYBSABKAwSEQoJZGV2aWNlX2lkGAYgASgMEhUKDW1yX2FnZ3JlZ2F0ZWQYByABKAwSLQoHcmVhc29ucxgIIAMoCzIcLmRzdGFjay5rbXMudjEuUmVmdXNhbFJlYXNvbhIvCgt0b19yZWdpc3RlchgJIAMoCzIaLmRzdGFjay5rbXMudjEuUG9saWN5RW50cnkSDQoFY291bnQYCiABKA0SEAoIZmlyc3RfYXQYCyABKAQSDwoHbGFzdF9hdBgMIAEoBBI0CgtkaWFnbm9zdGljcxgNIAMoCzIZLmRzdGFjay5rbXMudjEuRGlhZ25vc3RpY0IEkLUYASIrCg1SZWZ1c2FsUmVhc29uEgwKBGNvZGUYASABKAkSDAoEdGV4dBgCIAEoCSIqCgtQb2xpY3lFbnRyeRINCgVwbGFjZRgBIAEoCRIMCgR0ZXh0GAIgASgJIiYKFENoZWNrQXBwRXBvY2hSZXF1ZXN0Eg4KBmFwcF9pZBgBIAEoDCJuChVDaGVja0FwcEVwb2NoUmVzcG9uc2USEAoIcHJvYmxlbXMYASADKAkSDQoFbm90ZXMYAiADKAkSNAoLZGlhZ25vc3RpY3MYAyADKAsyGS5kc3RhY2sua21zLnYxLkRpYWdub3N0aWNCBJC1GAEiKgoXTGlzdEFwcGxpY2F0aW9uc1JlcXVlc3QSDwoHYXBwX2lkcxgBIAMoCSKjAgoYTGlzdEFwcGxpY2F0aW9uc1Jlc3BvbnNlEiYKB2NhbGxlcnMYASADKAsyFS5kc3RhY2sua21zLnYxLkNhbGxlchIOCgZleHRlbnQYAiABKAkSEwoLcG9saWN5X2tpbmQYAyABKAkSFAoHZ2F0ZXdheRgEIAEoCUgAiAEBEhIKCmNhbmRpZGF0ZXMYBSADKAkSIgoFc3RheXMYBiADKAsyEy5kc3RhY2sua21zLnYxLlN0YXkSDgoGc2lsZW50GAcgAygJEg8KB2Ryb3BwZWQYCCADKAkSGAoLb2xkZXN0X3N0YXkYCSABKA1IAYgBARIVCg1vbGRlc3Rfc2VydmVkGAogASgNQgoKCF9nYXRld2F5Qg4KDF9vbGRlc3Rfc3RheSKxAQoGQ2FsbGVyEgwKBHRpbWUYASABKAQSDwoHcmVsZWFzZRgCIAEoCRIOCgZhcHBfaWQYAyABKAkSEwoLaW5zdGFuY2VfaWQYBCABKAkSDgoGY2xpZW50GAUgASgJEhIKCnJvb3RfZXBvY2gYBiABKA0SEgoKaXNfZ2F0ZXdheRgHIAEoCBIUCgxjb21wb3NlX2hhc2gYCCABKAkSFQoNb3NfaW1hZ2VfaGFzaBgJIAEoCSIqCgRTdGF5Eg4KBmFwcF9pZBgBIAEoCRISCgpyb290X2Vwb2NoGAIgASgNIjkKFkNyZWF0ZVJvb3RFcG9jaFJlcXVlc3QSDwoHcmVwbGFjZRgBIAEoCBIOCgZsZWFrZWQYAiABKAgiWQoWRmV0Y2hSb290RXBvY2hzUmVxdWVzdBISCgpzb3VyY2VfdXJsGAEgASgJEhQKDHNvdXJjZV90b2tlbhgCIAEoCRIVCg1sYXVuY2hfdGlja2V0GAMgASgJIo8BChRSb2xsQmFja0Vwb2NoUmVxdWVzdBIXCgpyb290X2Vwb2NoGAEgASgNSACIAQESDgoGYXBwX2lkGAIgASgMEhYKCWFwcF9lcG9jaBgDIAEoDUgBiAEBEhkKC2ZhbHNlX2FsYXJtGAQgASgIQgSQtRgBQg0KC19yb290X2Vwb2NoQgwKCl9hcHBfZXBvY2gi6AEKElJvb3RFcG9jaHNSZXNwb25zZRIoCgZlcG9jaHMYASADKAsyGC5kc3RhY2sua21zLnYxLlJvb3RFcG9jaBIQCghwcm9ibGVtcxgCIAMoCRINCgVub3RlcxgDIAMoCRIcChRhcHBsaWNhdGlvbl9wcm9ibGVtcxgEIAMoCRIzCghmaW5kaW5ncxgFIAMoCzIbLmRzdGFjay5rbXMudjEuRXBvY2hGaW5kaW5nQgSQtRgBEjQKC2RpYWdub3N0aWNzGAYgAygLMhkuZHN0YWNrLmttcy52MS5EaWFnbm9zdGljQgSQtRgBIjgKDEVwb2NoRmluZGluZxIMCgRjb2RlGAEgASgJEgwKBHBlZXIYAiABKAkSDAoEdGV4dBgDIAEoCSKKAQoJUm9vdEVwb2NoEg0KBWVwb2NoGAEgASgNEg0KBXN0YXRlGAIgASgJEhEKCWNhX3B1YmtleRgDIAEoDBITCgtrMjU2X3B1YmtleRgEIAEoDBISCgpjaGFpbl9oYXNoGAUgASgMEhMKC2F0dGVzdGF0aW9uGAYgASgMEg4KBmxlYWtlZBgHIAEoCCJVChNSZWFkQXVkaXRMb2dSZXF1ZXN0EhIKCnJvb3RfZXBvY2gYASABKA0SDAoEZmlsZRgCIAEoCRIOCgZvZmZzZXQYAyABKA0SDAoEc2lnbhgEIAEoCCLGAQoUUmVhZEF1ZGl0TG9nUmVzcG9uc2USKwoEbG9ncxgBIAMoCzIdLmRzdGFjay5rbXMudjEuU3RvcmVkQXVkaXRMb2cSKQoGYWxhcm1zGAIgAygLMhkuZHN0YWNrLmttcy52MS5BdWRpdEFsYXJtEhAKCHByb2JsZW1zGAMgAygJEgwKBGRhdGEYBCABKAwSDAoEc2l6ZRgFIAEoDRIVCg1wcmV2aW91c19maWxlGAYgASgJEhEKCW5leHRfZmlsZRgHIAEoCSJwCg5TdG9yZWRBdWRpdExvZxISCgpyb290X2Vwb2NoGAEgASgNEgsKA2xvZxgCIAEoCRISCgpmaXJzdF9maWxlGAMgASgJEhEKCWxhc3RfZmlsZRgEIAEoCRIWCg5zaWduZWRfcmVjb3JkcxgFIAEoBCJMCgpBdWRpdEFsYXJtEgsKA2xvZxgBIAEoCRILCgN1cmwYAiABKAkSEwoLcmVwbGFjZWRfYnkYAyABKAkSDwoHcmVjb3JkcxgEIAEoBCJJCg9BcmNoaXZlZFJlY29yZHMSCwoDbG9nGAEgASgJEg0KBWZpcnN0GAIgASgEEgwKBGxhc3QYAyABKAQSDAoEaGVhZBgEIAEoCTL1DAoFQWRtaW4SUAoPQ2xlYXJJbWFnZUNhY2hlEiUuZHN0YWNrLmttcy52MS5DbGVhckltYWdlQ2FjaGVSZXF1ZXN0GhYuZ29vZ2xlLnByb3RvYnVmLkVtcHR5EkUKCUdldFN0YXR1cxIWLmdvb2dsZS5wcm90b2J1Zi5FbXB0eRogLmRzdGFjay5rbXMudjEuR2V0U3RhdHVzUmVzcG9uc2USPwoGUmVsb2FkEhYuZ29vZ2xlLnByb3RvYnVmLkVtcHR5Gh0uZHN0YWNrLmttcy52MS5SZWxvYWRSZXNwb25zZRI8CgVEcmFpbhIbLmRzdGFjay5rbXMudjEuRHJhaW5SZXF1ZXN0GhYuZ29vZ2xlLnByb3RvYnVmLkVtcHR5EksKDExpc3RSZWZ1c2FscxIWLmdvb2dsZS5wcm90b2J1Zi5FbXB0eRojLmRzdGFjay5rbXMudjEuTGlzdFJlZnVzYWxzUmVzcG9uc2USSwoMQ3JlYXRlQmFja3VwEhYuZ29vZ2xlLnByb3RvYnVmLkVtcHR5GiMuZHN0YWNrLmttcy52MS5DcmVhdGVCYWNrdXBSZXNwb25zZRJICgtBY2tub3dsZWRnZRIhLmRzdGFjay5rbXMudjEuQWNrbm93bGVkZ2VSZXF1ZXN0GhYuZ29vZ2xlLnByb3RvYnVmLkVtcHR5ElQKEVNldEhhbmRvdmVyV2luZG93EicuZHN0YWNrLmttcy52MS5TZXRIYW5kb3ZlcldpbmRvd1JlcXVlc3QaFi5nb29nbGUucHJvdG9idWYuRW1wdHkSSwoOTGlzdFJvb3RFcG9jaHMSFi5nb29nbGUucHJvdG9idWYuRW1wdHkaIS5kc3RhY2sua21zLnYxLlJvb3RFcG9jaHNSZXNwb25zZRJaCg1DaGVja0FwcEVwb2NoEiMuZHN0YWNrLmttcy52MS5DaGVja0FwcEVwb2NoUmVxdWVzdBokLmRzdGFjay5rbXMudjEuQ2hlY2tBcHBFcG9jaFJlc3BvbnNlEmMKEExpc3RBcHBsaWNhdGlvbnMSJi5kc3RhY2sua21zLnYxLkxpc3RBcHBsaWNhdGlvbnNSZXF1ZXN0GicuZHN0YWNrLmttcy52MS5MaXN0QXBwbGljYXRpb25zUmVzcG9uc2USWwoPQ3JlYXRlUm9vdEVwb2NoEiUuZHN0YWNrLmttcy52MS5DcmVhdGVSb290RXBvY2hSZXF1ZXN0GiEuZHN0YWNrLmttcy52MS5Sb290RXBvY2hzUmVzcG9uc2USWwoPRmV0Y2hSb290RXBvY2hzEiUuZHN0YWNrLmttcy52MS5GZXRjaFJvb3RFcG9jaHNSZXF1ZXN0GiEuZHN0YWNrLmttcy52MS5Sb290RXBvY2hzUmVzcG9uc2USTQoQRGlzY2FyZFJvb3RFcG9jaBIWLmdvb2dsZS5wcm90b2J1Zi5FbXB0eRohLmRzdGFjay5rbXMudjEuUm9vdEVwb2Noc1Jlc3BvbnNlElcKDVJvbGxCYWNrRXBvY2gSIy5kc3RhY2sua21zLnYxLlJvbGxCYWNrRXBvY2hSZXF1ZXN0GiEuZHN0YWNrLmttcy52MS5Sb290RXBvY2hzUmVzcG9uc2USVwoMUmVhZEF1ZGl0TG9nEiIuZHN0YWNrLmttcy52MS5SZWFkQXVkaXRMb2dSZXF1ZXN0GiMuZHN0YWNrLmttcy52MS5SZWFkQXVkaXRMb2dSZXNwb25zZRJLCglHZXRLbXNLZXkSHy5kc3RhY2sua21zLnYxLkdldEttc0tleVJlcXVlc3QaHS5kc3RhY2sua21zLnYxLkttc0tleVJlc3BvbnNlEl4KEkdldFNlc3Npb25FdmlkZW5jZRIoLmRzdGFjay5rbXMudjEuR2V0U2Vzc2lvbkV2aWRlbmNlUmVxdWVzdBoeLmRzdGFjay5rbXMudjEuU2Vzc2lvbkV2aWRlbmNlEk4KE0dldFNlc3Npb25DaGFsbGVuZ2USFi5nb29nbGUucHJvdG9idWYuRW1wdHkaHy5kc3RhY2sua21zLnYxLlNlc3Npb25DaGFsbGVuZ2USVAoLQmluZFNlc3Npb24SIS5kc3RhY2sua21zLnYxLkJpbmRTZXNzaW9uUmVxdWVzdBoiLmRzdGFjay5rbXMudjEuQmluZFNlc3Npb25SZXNwb25zZUIVWhNkc3RhY2sva21zL3YxO2ttc3YxYgZwcm90bzM", [file_dstack_kms_v1_backup, file_dstack_kms_v1_kms, file_dstack_options_v1_options, file_google_protobuf_empty]);
 
 /**
  * ClearImageCacheRequest tells what to delete.
@@ -389,6 +389,13 @@ export type ReadinessCheck = Message<"dstack.kms.v1.ReadinessCheck"> & {
    * @generated from field: bool risks_revocation = 5;
    */
   risksRevocation: boolean;
+
+  /**
+   * The diagnostics in `detail`.
+   *
+   * @generated from field: repeated dstack.kms.v1.Diagnostic diagnostics = 6;
+   */
+  diagnostics: Diagnostic[];
 };
 
 /**
@@ -397,6 +404,63 @@ export type ReadinessCheck = Message<"dstack.kms.v1.ReadinessCheck"> & {
  */
 export const ReadinessCheckSchema: GenMessage<ReadinessCheck> = /*@__PURE__*/
   messageDesc(file_dstack_kms_v1_admin, 7);
+
+/**
+ * Diagnostic is a code with its facts, from which a program can choose a remedy. The text that it belongs to has it too,
+ * as in `[ROOT_WENT_BACK root_epoch=0]`. dstack-node 0.7 sends none.
+ *
+ * @generated from message dstack.kms.v1.Diagnostic
+ */
+export type Diagnostic = Message<"dstack.kms.v1.Diagnostic"> & {
+  /**
+   * Code, such as `ROOT_WENT_BACK`. For a code that you do not know, show the text.
+   *
+   * @generated from field: string code = 1;
+   */
+  code: string;
+
+  /**
+   * The facts of that code.
+   *
+   * @generated from field: repeated dstack.kms.v1.DiagnosticFact facts = 2;
+   */
+  facts: DiagnosticFact[];
+};
+
+/**
+ * Describes the message dstack.kms.v1.Diagnostic.
+ * Use `create(DiagnosticSchema)` to create a new message.
+ */
+export const DiagnosticSchema: GenMessage<Diagnostic> = /*@__PURE__*/
+  messageDesc(file_dstack_kms_v1_admin, 8);
+
+/**
+ * DiagnosticFact is one value that a remedy needs.
+ *
+ * @generated from message dstack.kms.v1.DiagnosticFact
+ */
+export type DiagnosticFact = Message<"dstack.kms.v1.DiagnosticFact"> & {
+  /**
+   * Its name, such as `root_epoch`.
+   *
+   * @generated from field: string name = 1;
+   */
+  name: string;
+
+  /**
+   * Its value; may be empty.
+   *
+   * @generated from field: string value = 2;
+   */
+  value: string;
+};
+
+/**
+ * Describes the message dstack.kms.v1.DiagnosticFact.
+ * Use `create(DiagnosticFactSchema)` to create a new message.
+ */
+export const DiagnosticFactSchema: GenMessage<DiagnosticFact> = /*@__PURE__*/
+  messageDesc(file_dstack_kms_v1_admin, 9);
 
 /**
  * ReloadResponse tells what has changed.
@@ -431,6 +495,13 @@ export type ReloadResponse = Message<"dstack.kms.v1.ReloadResponse"> & {
    * @generated from field: repeated string epoch_problems = 4;
    */
   epochProblems: string[];
+
+  /**
+   * The diagnostics in `problems` and `epoch_problems`.
+   *
+   * @generated from field: repeated dstack.kms.v1.Diagnostic diagnostics = 5;
+   */
+  diagnostics: Diagnostic[];
 };
 
 /**
@@ -438,7 +509,7 @@ export type ReloadResponse = Message<"dstack.kms.v1.ReloadResponse"> & {
  * Use `create(ReloadResponseSchema)` to create a new message.
  */
 export const ReloadResponseSchema: GenMessage<ReloadResponse> = /*@__PURE__*/
-  messageDesc(file_dstack_kms_v1_admin, 8);
+  messageDesc(file_dstack_kms_v1_admin, 10);
 
 /**
  * AcknowledgeRequest says what an administrator has dealt with. Exactly one field must be set.
@@ -480,7 +551,7 @@ export type AcknowledgeRequest = Message<"dstack.kms.v1.AcknowledgeRequest"> & {
  * Use `create(AcknowledgeRequestSchema)` to create a new message.
  */
 export const AcknowledgeRequestSchema: GenMessage<AcknowledgeRequest> = /*@__PURE__*/
-  messageDesc(file_dstack_kms_v1_admin, 9);
+  messageDesc(file_dstack_kms_v1_admin, 11);
 
 /**
  * DrainRequest says which way.
@@ -501,7 +572,7 @@ export type DrainRequest = Message<"dstack.kms.v1.DrainRequest"> & {
  * Use `create(DrainRequestSchema)` to create a new message.
  */
 export const DrainRequestSchema: GenMessage<DrainRequest> = /*@__PURE__*/
-  messageDesc(file_dstack_kms_v1_admin, 10);
+  messageDesc(file_dstack_kms_v1_admin, 12);
 
 /**
  * SetHandoverWindowRequest says for how long.
@@ -522,7 +593,7 @@ export type SetHandoverWindowRequest = Message<"dstack.kms.v1.SetHandoverWindowR
  * Use `create(SetHandoverWindowRequestSchema)` to create a new message.
  */
 export const SetHandoverWindowRequestSchema: GenMessage<SetHandoverWindowRequest> = /*@__PURE__*/
-  messageDesc(file_dstack_kms_v1_admin, 11);
+  messageDesc(file_dstack_kms_v1_admin, 13);
 
 /**
  * ListRefusalsResponse lists refused machines since the KMS started, the one seen last first.
@@ -543,7 +614,7 @@ export type ListRefusalsResponse = Message<"dstack.kms.v1.ListRefusalsResponse">
  * Use `create(ListRefusalsResponseSchema)` to create a new message.
  */
 export const ListRefusalsResponseSchema: GenMessage<ListRefusalsResponse> = /*@__PURE__*/
-  messageDesc(file_dstack_kms_v1_admin, 12);
+  messageDesc(file_dstack_kms_v1_admin, 14);
 
 /**
  * Refusal is a machine with genuine evidence that got no keys. What it says of itself is true only if its OS image is.
@@ -634,6 +705,13 @@ export type Refusal = Message<"dstack.kms.v1.Refusal"> & {
    * @generated from field: uint64 last_at = 12;
    */
   lastAt: bigint;
+
+  /**
+   * The diagnostics in `reasons` and `to_register`.
+   *
+   * @generated from field: repeated dstack.kms.v1.Diagnostic diagnostics = 13;
+   */
+  diagnostics: Diagnostic[];
 };
 
 /**
@@ -641,7 +719,7 @@ export type Refusal = Message<"dstack.kms.v1.Refusal"> & {
  * Use `create(RefusalSchema)` to create a new message.
  */
 export const RefusalSchema: GenMessage<Refusal> = /*@__PURE__*/
-  messageDesc(file_dstack_kms_v1_admin, 13);
+  messageDesc(file_dstack_kms_v1_admin, 15);
 
 /**
  * RefusalReason is one check that failed.
@@ -669,7 +747,7 @@ export type RefusalReason = Message<"dstack.kms.v1.RefusalReason"> & {
  * Use `create(RefusalReasonSchema)` to create a new message.
  */
 export const RefusalReasonSchema: GenMessage<RefusalReason> = /*@__PURE__*/
-  messageDesc(file_dstack_kms_v1_admin, 14);
+  messageDesc(file_dstack_kms_v1_admin, 16);
 
 /**
  * PolicyEntry is something to register.
@@ -697,7 +775,7 @@ export type PolicyEntry = Message<"dstack.kms.v1.PolicyEntry"> & {
  * Use `create(PolicyEntrySchema)` to create a new message.
  */
 export const PolicyEntrySchema: GenMessage<PolicyEntry> = /*@__PURE__*/
-  messageDesc(file_dstack_kms_v1_admin, 15);
+  messageDesc(file_dstack_kms_v1_admin, 17);
 
 /**
  * CheckAppEpochRequest names an application.
@@ -718,7 +796,7 @@ export type CheckAppEpochRequest = Message<"dstack.kms.v1.CheckAppEpochRequest">
  * Use `create(CheckAppEpochRequestSchema)` to create a new message.
  */
 export const CheckAppEpochRequestSchema: GenMessage<CheckAppEpochRequest> = /*@__PURE__*/
-  messageDesc(file_dstack_kms_v1_admin, 16);
+  messageDesc(file_dstack_kms_v1_admin, 18);
 
 /**
  * CheckAppEpochResponse says whether its guests survive new keys.
@@ -739,6 +817,13 @@ export type CheckAppEpochResponse = Message<"dstack.kms.v1.CheckAppEpochResponse
    * @generated from field: repeated string notes = 2;
    */
   notes: string[];
+
+  /**
+   * The diagnostics in `problems` and `notes`.
+   *
+   * @generated from field: repeated dstack.kms.v1.Diagnostic diagnostics = 3;
+   */
+  diagnostics: Diagnostic[];
 };
 
 /**
@@ -746,7 +831,7 @@ export type CheckAppEpochResponse = Message<"dstack.kms.v1.CheckAppEpochResponse
  * Use `create(CheckAppEpochResponseSchema)` to create a new message.
  */
 export const CheckAppEpochResponseSchema: GenMessage<CheckAppEpochResponse> = /*@__PURE__*/
-  messageDesc(file_dstack_kms_v1_admin, 17);
+  messageDesc(file_dstack_kms_v1_admin, 19);
 
 /**
  * ListApplicationsRequest names applications that this KMS may not know.
@@ -767,7 +852,7 @@ export type ListApplicationsRequest = Message<"dstack.kms.v1.ListApplicationsReq
  * Use `create(ListApplicationsRequestSchema)` to create a new message.
  */
 export const ListApplicationsRequestSchema: GenMessage<ListApplicationsRequest> = /*@__PURE__*/
-  messageDesc(file_dstack_kms_v1_admin, 18);
+  messageDesc(file_dstack_kms_v1_admin, 20);
 
 /**
  * ListApplicationsResponse says how applications have called this KMS, and which root its policy gives them.
@@ -851,7 +936,7 @@ export type ListApplicationsResponse = Message<"dstack.kms.v1.ListApplicationsRe
  * Use `create(ListApplicationsResponseSchema)` to create a new message.
  */
 export const ListApplicationsResponseSchema: GenMessage<ListApplicationsResponse> = /*@__PURE__*/
-  messageDesc(file_dstack_kms_v1_admin, 19);
+  messageDesc(file_dstack_kms_v1_admin, 21);
 
 /**
  * Caller has the fields of an audit record that tell how an application fetches its keys.
@@ -928,7 +1013,7 @@ export type Caller = Message<"dstack.kms.v1.Caller"> & {
  * Use `create(CallerSchema)` to create a new message.
  */
 export const CallerSchema: GenMessage<Caller> = /*@__PURE__*/
-  messageDesc(file_dstack_kms_v1_admin, 20);
+  messageDesc(file_dstack_kms_v1_admin, 22);
 
 /**
  * Stay keeps an application on a root.
@@ -956,7 +1041,7 @@ export type Stay = Message<"dstack.kms.v1.Stay"> & {
  * Use `create(StaySchema)` to create a new message.
  */
 export const StaySchema: GenMessage<Stay> = /*@__PURE__*/
-  messageDesc(file_dstack_kms_v1_admin, 21);
+  messageDesc(file_dstack_kms_v1_admin, 23);
 
 /**
  * CreateRootEpochRequest asks for the next root.
@@ -984,7 +1069,7 @@ export type CreateRootEpochRequest = Message<"dstack.kms.v1.CreateRootEpochReque
  * Use `create(CreateRootEpochRequestSchema)` to create a new message.
  */
 export const CreateRootEpochRequestSchema: GenMessage<CreateRootEpochRequest> = /*@__PURE__*/
-  messageDesc(file_dstack_kms_v1_admin, 22);
+  messageDesc(file_dstack_kms_v1_admin, 24);
 
 /**
  * FetchRootEpochsRequest names a replica, as OnboardRequest does.
@@ -1019,7 +1104,7 @@ export type FetchRootEpochsRequest = Message<"dstack.kms.v1.FetchRootEpochsReque
  * Use `create(FetchRootEpochsRequestSchema)` to create a new message.
  */
 export const FetchRootEpochsRequestSchema: GenMessage<FetchRootEpochsRequest> = /*@__PURE__*/
-  messageDesc(file_dstack_kms_v1_admin, 23);
+  messageDesc(file_dstack_kms_v1_admin, 25);
 
 /**
  * RollBackEpochRequest names either a root epoch, or an application and its epoch. The policy must name the same.
@@ -1061,7 +1146,7 @@ export type RollBackEpochRequest = Message<"dstack.kms.v1.RollBackEpochRequest">
  * Use `create(RollBackEpochRequestSchema)` to create a new message.
  */
 export const RollBackEpochRequestSchema: GenMessage<RollBackEpochRequest> = /*@__PURE__*/
-  messageDesc(file_dstack_kms_v1_admin, 24);
+  messageDesc(file_dstack_kms_v1_admin, 26);
 
 /**
  * RootEpochsResponse lists the roots of a KMS.
@@ -1104,6 +1189,13 @@ export type RootEpochsResponse = Message<"dstack.kms.v1.RootEpochsResponse"> & {
    * @generated from field: repeated dstack.kms.v1.EpochFinding findings = 5;
    */
   findings: EpochFinding[];
+
+  /**
+   * The diagnostics in `problems`, `notes` and `application_problems`.
+   *
+   * @generated from field: repeated dstack.kms.v1.Diagnostic diagnostics = 6;
+   */
+  diagnostics: Diagnostic[];
 };
 
 /**
@@ -1111,7 +1203,7 @@ export type RootEpochsResponse = Message<"dstack.kms.v1.RootEpochsResponse"> & {
  * Use `create(RootEpochsResponseSchema)` to create a new message.
  */
 export const RootEpochsResponseSchema: GenMessage<RootEpochsResponse> = /*@__PURE__*/
-  messageDesc(file_dstack_kms_v1_admin, 25);
+  messageDesc(file_dstack_kms_v1_admin, 27);
 
 /**
  * EpochFinding is a problem or a note with its code.
@@ -1147,7 +1239,7 @@ export type EpochFinding = Message<"dstack.kms.v1.EpochFinding"> & {
  * Use `create(EpochFindingSchema)` to create a new message.
  */
 export const EpochFindingSchema: GenMessage<EpochFinding> = /*@__PURE__*/
-  messageDesc(file_dstack_kms_v1_admin, 26);
+  messageDesc(file_dstack_kms_v1_admin, 28);
 
 /**
  * RootEpoch is the public part of one root.
@@ -1211,7 +1303,7 @@ export type RootEpoch = Message<"dstack.kms.v1.RootEpoch"> & {
  * Use `create(RootEpochSchema)` to create a new message.
  */
 export const RootEpochSchema: GenMessage<RootEpoch> = /*@__PURE__*/
-  messageDesc(file_dstack_kms_v1_admin, 27);
+  messageDesc(file_dstack_kms_v1_admin, 29);
 
 /**
  * ReadAuditLogRequest names a page. Without `file` it asks for the list of logs.
@@ -1253,7 +1345,7 @@ export type ReadAuditLogRequest = Message<"dstack.kms.v1.ReadAuditLogRequest"> &
  * Use `create(ReadAuditLogRequestSchema)` to create a new message.
  */
 export const ReadAuditLogRequestSchema: GenMessage<ReadAuditLogRequest> = /*@__PURE__*/
-  messageDesc(file_dstack_kms_v1_admin, 28);
+  messageDesc(file_dstack_kms_v1_admin, 30);
 
 /**
  * ReadAuditLogResponse has either the list, in its first three fields, or a page.
@@ -1316,7 +1408,7 @@ export type ReadAuditLogResponse = Message<"dstack.kms.v1.ReadAuditLogResponse">
  * Use `create(ReadAuditLogResponseSchema)` to create a new message.
  */
 export const ReadAuditLogResponseSchema: GenMessage<ReadAuditLogResponse> = /*@__PURE__*/
-  messageDesc(file_dstack_kms_v1_admin, 29);
+  messageDesc(file_dstack_kms_v1_admin, 31);
 
 /**
  * StoredAuditLog is the log of one root epoch.
@@ -1365,7 +1457,7 @@ export type StoredAuditLog = Message<"dstack.kms.v1.StoredAuditLog"> & {
  * Use `create(StoredAuditLogSchema)` to create a new message.
  */
 export const StoredAuditLogSchema: GenMessage<StoredAuditLog> = /*@__PURE__*/
-  messageDesc(file_dstack_kms_v1_admin, 30);
+  messageDesc(file_dstack_kms_v1_admin, 32);
 
 /**
  * AuditAlarm is a log of another KMS that has lost records.
@@ -1407,7 +1499,7 @@ export type AuditAlarm = Message<"dstack.kms.v1.AuditAlarm"> & {
  * Use `create(AuditAlarmSchema)` to create a new message.
  */
 export const AuditAlarmSchema: GenMessage<AuditAlarm> = /*@__PURE__*/
-  messageDesc(file_dstack_kms_v1_admin, 31);
+  messageDesc(file_dstack_kms_v1_admin, 33);
 
 /**
  * ArchivedRecords is a range of one audit log, from the oldest record that the KMS has to the end of a finished file.
@@ -1449,7 +1541,7 @@ export type ArchivedRecords = Message<"dstack.kms.v1.ArchivedRecords"> & {
  * Use `create(ArchivedRecordsSchema)` to create a new message.
  */
 export const ArchivedRecordsSchema: GenMessage<ArchivedRecords> = /*@__PURE__*/
-  messageDesc(file_dstack_kms_v1_admin, 32);
+  messageDesc(file_dstack_kms_v1_admin, 34);
 
 /**
  * Admin is for operators of the KMS, on a listener of its own that asks for a credential.

@@ -1,5 +1,6 @@
 // Is the policy that fleet.toml names the one that the replicas decide by? If not, which of the two is newer?
-import { MAX_REVISION, renumberCommand } from '../../../kms/authorization/revision.js';
+import { MAX_REVISION } from '../../../kms/authorization/revision.js';
+import { renumberCommand } from '../../policy-recovery.js';
 import { shellWord } from '../../shell-word.js';
 import { type Finding, finding } from '../finding.js';
 import type { Store } from '../state/picture.js';

@@ -1,12 +1,6 @@
 // The one procedure that repairs a policy which has gone back. Commands are indented, so that they can be pasted in order.
-import {
-  HIGHEST_GUIDE,
-  MAX_REVISION,
-  RECOVERY_GUIDE,
-  renumberCommand,
-  type Revision,
-  writeRevision,
-} from '../../../kms/authorization/revision.js';
+import { MAX_REVISION, type Revision, writeRevision } from '../../../kms/authorization/revision.js';
+import { HIGHEST_GUIDE, RECOVERY_GUIDE, renumberCommand } from '../../policy-recovery.js';
 import { shellWord } from '../../shell-word.js';
 import { policyDraft } from '../../shared/fleet-folder/paths.js';
 import { editLines, lostEdits, replaceFileCommand } from '../policy/lost-edits.js';

@@ -1,6 +1,7 @@
 // Reports a policy that has lost a revision, as when an old copy was put back. A replica that has seen that revision
 // releases no keys. One that has not may go on serving by the old copy.
-import { renumberCommand, type Revision } from '../../../kms/authorization/revision.js';
+import type { Revision } from '../../../kms/authorization/revision.js';
+import { renumberCommand } from '../../policy-recovery.js';
 import { shellWord } from '../../shell-word.js';
 import { type Finding, finding } from '../finding.js';
 import type { Picture, Store } from '../state/picture.js';

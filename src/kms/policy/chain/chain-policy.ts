@@ -1,5 +1,6 @@
 import type { ChainConfig } from '../../config/chain-config.js';
 import { PolicyError } from '../../../lib/errors/policy-error.js';
+import { diagnosed } from '../../../lib/errors/diagnostic.js';
 import type { AppAuthorizer, Authorization, CurrentRoot, PolicyAdvice } from '../../authorization/app-authorizer.js';
 import { SYSTEM_TIMING } from '../../../lib/async/timing.js';
 import type { Problem } from '../../health/readiness.js';
@@ -222,27 +223,16 @@ function overtakes(one: Sighting, other: Sighting): boolean {
   return one.roots !== other.roots && one.confirmedBlock >= other.confirmedBlock;
 }
 
-/** The contract names only its first denial reason. So the advice is the command that finds all and knows the owners. */
-function chainAdvice(
-  refusal: Error,
-  { as, wanted }: DecisionRequest,
-  { info, reason, isPending }: Denial,
-): PolicyAdvice {
-  // A machine that is registered as a KMS gets the root keys, so the operator must compute these values.
-  const machine =
+/** It names no value of the machine: whoever is registered gets keys, so the operator must compute those. */
+function chainAdvice(refusal: Error, { as, wanted }: DecisionRequest, { reason, isPending }: Denial): PolicyAdvice {
+  const [what, root_epoch] = ['the entries of your machine', wanted?.rootEpoch ?? ''];
+  const text =
     as === 'kms'
-      ? '--mr-aggregated <measurement that you computed> --os-image <hash of your image> --kms-device'
-      : `--app-id ${info.appId} --compose-hash ${info.composeHash} --os-image ${info.osImageHash} --device`;
-  const text = `dstack chain register --config kms.toml ${machine} ${info.deviceId}`;
-  const epochs = [selector('root', wanted?.rootEpoch), selector('app', wanted?.appEpoch)].filter((flag) => flag !== '');
-  const note = epochs.length === 0 ? '' : ` (add ${epochs.join(' ')} if it may have the keys that it asked for)`;
+      ? diagnosed(what, 'CHAIN_LACKS_KMS', { root_epoch })
+      : diagnosed(what, 'CHAIN_LACKS_APP', { root_epoch, app_epoch: wanted?.appEpoch ?? '' });
   return {
     reasons: [refusal],
-    changes: isPending || !isAboutEntry(reason) ? [] : [{ place: `a terminal, for the transactions${note}`, text }],
+    changes: isPending || !isAboutEntry(reason) ? [] : [{ place: 'the contracts', text }],
     allowsImage: false,
   };
-}
-
-function selector(kind: 'root' | 'app', epoch: number | null = null): string {
-  return epoch === null ? '' : `--${kind}-epoch ${epoch}`;
 }

@@ -3,6 +3,7 @@ import type { ChainConfig } from '../../config/chain-config.js';
 import { pinWarnings } from '../../health/pin-endings.js';
 import type { Problem } from '../../health/readiness.js';
 import type { Line } from './endpoint.js';
+import { diagnosed } from '../../../lib/errors/diagnostic.js';
 
 /** @param now milliseconds since the Unix epoch */
 export function endingPins({ providerCas }: ChainConfig, now: number): readonly Problem[] {
@@ -15,7 +16,7 @@ export function refusedPins({ rpcUrls, providerCas }: ChainConfig, lines: readon
     const refusal = lines[index]?.certificateRefusal ?? null;
     if (refusal === null || !providerCas.has(url)) return [];
     const reason = 'the pinned CAs of a chain endpoint do not vouch for it';
-    const detail = `no vote from ${refusal}. Follow "When a provider changes its CA" in docs/guides/on-chain-policy.md`;
+    const detail = diagnosed(`no vote from ${refusal}`, 'CHAIN_CA_CHANGED');
     return [{ status: 'warning', reason, detail }];
   });
 }

@@ -6,7 +6,7 @@ import {
   goesBack,
   lackOf,
   NO_REVISION,
-  recoveryAdvice,
+  withLostRevision,
   type Revision,
   revisionOf,
 } from '../../authorization/revision.js';
@@ -40,7 +40,7 @@ export class NumberedFile {
         if (isEmpty || understood.parts === format.nothing) return understood;
         const [before, revision, follows] = [this.#newest.revision, revisionOf(json), mayDescendFrom(json)];
         if (goesBack(before, revision) || (revision.number > before.number && !follows(before))) {
-          const text = `the policy file ${lackOf(before, revision)}. ${recoveryAdvice(before)}`;
+          const text = withLostRevision(`the policy file ${lackOf(before, revision)}`, before);
           throw new PolicyWentBack('BACKEND_ANSWER_INVALID', text);
         }
         if (revision.number > before.number) log.info({ revision: revision.number }, 'the policy has a new revision');

@@ -3,6 +3,7 @@ import { allowedPlatforms, type PlatformRules } from '../../../attestation/platf
 import { type Platform, platformOf } from '../../../attestation/tee-variant.js';
 import { perObject } from '../../../lib/async/per-object.js';
 import { PolicyError } from '../../../lib/errors/policy-error.js';
+import { diagnosed } from '../../../lib/errors/diagnostic.js';
 import type { DenialReason } from '../denial-reason.js';
 import type { PolicyParts } from './policy-format.js';
 
@@ -21,7 +22,10 @@ export function defaultPlatformReasons({ teeVariant }: BootInfo): readonly Denia
   const platform = platformOf(teeVariant);
   if (DEFAULT_PLATFORMS.includes(platform)) return [];
   return denied(
-    `platform ${platform} is not allowed by this policy entry: one without platforms admits only ${DEFAULT_PLATFORMS.join(' and ')}. If the application runs there, name its platforms with \`dstack policy allow --platform\``,
+    diagnosed(
+      `platform ${platform} is not allowed by this policy entry: one without platforms admits only ${DEFAULT_PLATFORMS.join(' and ')}`,
+      'PLATFORM_NOT_NAMED',
+    ),
   );
 }
 

@@ -262,8 +262,8 @@ function revisionProblems(
   return [
     ...conflicts.filter(({ path }) => path[0] === 'revision').map(duplicateProblem),
     ...(isNumber ? [] : [`revision: must be a whole number from 1 to ${MAX_REVISION}`]),
-    ...(lineage === undefined || isLineage(lineage) ? [] : ['lineage: must be as `dstack policy` has written it']),
-    ...(isOfExport ? [] : ['basedOn: must be as `dstack policy export` has written it']),
+    ...(lineage === undefined || isLineage(lineage) ? [] : ['lineage: must be as the last edit has written it']),
+    ...(isOfExport ? [] : ['basedOn: must be as the export has written it']),
   ];
 }
 

@@ -3,7 +3,8 @@
 import { z } from 'zod';
 import type { EndingKind, EndingState } from '../../../lib/x509/ending.js';
 import type { Problem } from '../../health/readiness.js';
-import { recoveryAdvice, rememberedIn } from '../../authorization/revision.js';
+import { rememberedIn, withLostRevision } from '../../authorization/revision.js';
+import { diagnosed } from '../../../lib/errors/diagnostic.js';
 
 /** What ends at the service, with the beginning of its codes. */
 export const ENDING_SUBJECTS = {
@@ -23,11 +24,22 @@ export type Concern =
   | 'database'
   | `${(typeof ENDING_SUBJECTS)[ServiceKind]['code']}-${Exclude<EndingState, 'ok'>}`;
 
-const RENEW = 'renew it as docs/guides/renewals.md says, and see its log for the server';
 const OF_DATABASE = (['database-certificate', 'database-ca', 'database-client'] as const).flatMap(
   (code): [Concern, [string, string]][] => [
-    [`${code}-ended`, [`reports that ${ENDING_SUBJECTS[code].name} has ended`, `it ended at <end>, so ${RENEW}`]],
-    [`${code}-ending`, [`reports that ${ENDING_SUBJECTS[code].name} ends soon`, `it ends at <end>, so ${RENEW}`]],
+    [
+      `${code}-ended`,
+      [
+        `reports that ${ENDING_SUBJECTS[code].name} has ended`,
+        diagnosed('it ended at <end>', 'DATABASE_CERTIFICATE_ENDS'),
+      ],
+    ],
+    [
+      `${code}-ending`,
+      [
+        `reports that ${ENDING_SUBJECTS[code].name} ends soon`,
+        diagnosed('it ends at <end>', 'DATABASE_CERTIFICATE_ENDS'),
+      ],
+    ],
   ],
 );
 
@@ -36,7 +48,10 @@ const WORDS: ReadonlyMap<string, readonly [reason: string, remedy: string]> = ne
   ['mistake', ['has a mistake in its file', 'see its log']],
   [
     'went-back',
-    ['refuses a policy that lacks a revision which was in force', 'run `dstack fleet status`, or see its log'],
+    [
+      'refuses a policy that lacks a revision which was in force',
+      diagnosed('it does not say which', 'POLICY_SERVICE_WENT_BACK'),
+    ],
   ],
   ['database', ['cannot confirm the newest revision in its database', 'see its log']],
   ['certificate-ended', ['has a certificate that has ended', 'renew the certificate, which ended at <end>']],
@@ -64,7 +79,7 @@ export function concernsIn(json: unknown): readonly ServiceWarning[] {
     const [words, remedy] = WORDS.get(code) ?? [`reports ${code}`, 'see its log'];
     const reason = `the policy service ${words}`;
     const lost = code === 'went-back' ? rememberedIn(json) : null;
-    const step = lost === null ? remedy : `it has served revision ${lost.number}. ${recoveryAdvice(lost)}`;
+    const step = lost === null ? remedy : withLostRevision(`it has served revision ${lost.number}`, lost);
     const detail = `${reason}: ${step.replace('<end>', ends.get(code) ?? 'an unknown time')}`;
     return { code, status: 'warning', reason, detail, ...(NOT_CURRENT.has(code) && { risksRevocation: true }) };
   });

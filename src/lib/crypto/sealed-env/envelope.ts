@@ -4,6 +4,7 @@ import { JsonFields } from '../../encoding/json-fields.js';
 import { readJson } from '../../encoding/json.js';
 import { decodeText } from '../../encoding/text.js';
 import { FormatError, tryRead } from '../../errors/format-error.js';
+import { diagnosed } from '../../errors/diagnostic.js';
 
 export interface SealedEpochs {
   readonly rootEpoch: number;
@@ -48,7 +49,7 @@ export function decodeEnvelope(file: Uint8Array): Envelope {
   if (text.startsWith('{')) return sealed(bounded(file, MAX_SEALED_BYTES));
   const bytes = parseHex(text.replace(/^0x/, '').replaceAll(/\s/g, ''));
   if (bytes !== null) return legacy(bytes);
-  throw new FormatError('is plain text: encrypt it with `dstack env seal`');
+  throw new FormatError(diagnosed('is plain text', 'ENV_NOT_SEALED'));
 }
 
 function sealed(file: Uint8Array): Envelope {
