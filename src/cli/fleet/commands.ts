@@ -3,6 +3,7 @@ import { lockIfPossible } from '../../kms/store/open-key-store.js';
 import { printable } from '../../lib/encoding/printable.js';
 import { CommandError } from '../../lib/errors/command-error.js';
 import { EvidenceSourceError } from '../../lib/errors/evidence-source-error.js';
+import { withRemedies } from '../remedies.js';
 import type { CommandResult } from '../command-result.js';
 import { asCommandError } from '../run-command.js';
 import { apply } from './apply.js';
@@ -103,7 +104,7 @@ function runOf({ file, without: withoutValues }: FleetOptions, say: Run['say']):
     otherKmss: withoutValues.filter(isMeasurement),
     withoutApps: withoutValues.filter(isAppId),
     withoutPolicy: withoutValues.some(isPolicy),
-    say: (line) => say(printable(line)),
+    say: (line) => say(printable(withRemedies(line))),
   };
   // An unknown name is no error, since an earlier run of the same command may have retired that replica.
   for (const name of without)

@@ -1,5 +1,6 @@
 // The vocabulary of the fleet commands. docs/reference/fleet-findings.md explains each code and remedy.
 import { CommandError } from '../../lib/errors/command-error.js';
+import { withRemedies } from '../remedies.js';
 
 /**
  * The facts about a fleet, in the order in which they must be corrected. A fact with no finding is verified. The last four
@@ -147,7 +148,13 @@ export const DEPLOY_AGAIN = 'see "Deploy a machine again" in docs/guides/disaste
  */
 export function finding(code: Code, subject: string, text: string | readonly string[], command?: string): Finding {
   const remedy = CODES[code][1];
-  return { code, subject, remedy, ...(command !== undefined && { command }), text: [text].flat().join('\n') };
+  return {
+    code,
+    subject,
+    remedy,
+    ...(command !== undefined && { command }),
+    text: withRemedies([text].flat().join('\n')),
+  };
 }
 
 /** The fact that a finding concerns, such as 'identity' or 'roots'. A fact is a group of codes: see CODES. */
