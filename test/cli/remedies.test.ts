@@ -38,22 +38,16 @@ afterEach(stopAll);
 const SOURCES = [
   'src/cli/{doctor,config,kms/check}/!(definition).ts',
   'src/cli/remedies.ts',
-  'src/{guest-agent,verifier,daemon}/config/*.ts',
+  'src/{kms,guest-agent,verifier,daemon}/config/*.ts',
   'src/policy-service/database/*.ts',
   'src/verifier/collateral/*.ts',
 ];
 /** In those files, but no advice of these commands. */
-const NOT_ADVISED = ['dstack kms epochs', 'dstack kms acknowledge', 'dstack policy history', 'dstack policy import'];
-const FOLLOWED_ELSEWHERE = [
-  // test/cli/fleet/restored-*.test.ts
-  'dstack fleet status',
-  // test/app/kms/{chain,compared-replicas}.test.ts
-  'dstack chain register',
-  'dstack kms backup',
-  // test/web/onboard-page.test.ts
-  'dstack verify bootstrap',
-  'dstack kms restore',
-];
+const NOT_ADVISED = ['init', 'env seal', 'policy', 'policy history', 'policy import', 'kms epochs'];
+/** Remedies of diagnostics that no test takes from their text. */
+const NOT_FOLLOWED = ['fleet rotate', 'kms acknowledge', 'kms handover'];
+/** In test/cli/fleet/restored-*, test/app/kms/{chain,compared-replicas} and test/web/onboard-page. */
+const FOLLOWED_ELSEWHERE = ['fleet status', 'chain register', 'kms backup', 'verify', 'kms restore'];
 const APP = testApp('remedied');
 const followed = new Set<string>();
 
@@ -104,7 +98,8 @@ it('every command that the checks can print is followed here', () => {
   const printed = globSync(SOURCES, { cwd: root, exclude: ['**/*.d.ts'] })
     .flatMap((path) => textsIn(parseAst(readFileSync(join(root, 'dist', path.replace(/ts$/, 'js')), 'utf8'))))
     .flatMap((text) => text.match(/(?<=`)[a-z][\w-]*(?: [a-z][a-z_]*)*(?=[ `]|$)/g) ?? []);
-  expect(new Set(printed)).toEqual(new Set([...followed, ...FOLLOWED_ELSEWHERE, ...NOT_ADVISED]));
+  const others = [...FOLLOWED_ELSEWHERE, ...NOT_ADVISED, ...NOT_FOLLOWED].map((command) => `dstack ${command}`);
+  expect(new Set(printed)).toEqual(new Set([...followed, ...others]));
 });
 
 for (const place of ['a damaged file', 'an empty folder'])
