@@ -119,7 +119,7 @@ const REMEDIES: { readonly [Code in DiagnosticCode]: (facts: Facts<Code>) => str
     `Run \`dstack fleet status\`, which looks for a backup with that revision, and take the steps that it prints. Without a fleet, follow ${RECOVERY_GUIDE}: put the newest copy back, repeat every edit up to revision ${revision} that it lacks, revocations above all, and only then run \`${renumberCommand(revision)}\``,
   POLICY_SERVICE_WENT_BACK: () => 'run `dstack fleet status`, or see its log',
   RESTORE_AWAITED: () =>
-    'Each holder sets ROOT to the root public key from their own records, and MR to the measurement that they computed. Then they run `dstack kms restore <address of the KMS> --backup backup.json --identity holder.key --expected-root "${ROOT:?}" --measurement "${MR:?}"` on their own machine. On SEV-SNP they add `--sev-snp-tcb-requirements minimum.json`. The steps are in docs/guides/disaster-recovery.md',
+    'Each holder sets ROOT to the root public key from their own records, and MR to the measurement that they computed. Then they run `dstack kms restore <address of the KMS> --backup backup.json --identity holder.key --expected-root "${ROOT:?}" --measurement "${MR:?}"` on their own machine. On SEV-SNP they add `--sev-snp-tcb-requirements minimum.json`, and for a simulated KMS `--collateral "${DSTACK_DEV_DIR:-.}/collateral.json" --root "${DSTACK_DEV_DIR:-.}/tdx-root.pem"`. The steps are in docs/guides/disaster-recovery.md',
   RETENTION_CLOCK_UNCONFIRMED: () => 'if the clock is right, run `dstack kms acknowledge --clock`',
   ROOT_CONFLICT: () =>
     'register the served root again, in place of that one. To see the served root, run `dstack kms epochs` on a replica that still holds it',

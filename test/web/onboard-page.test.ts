@@ -22,11 +22,12 @@ afterEach(async () => {
   await stopAll();
 });
 
-/** The first command that the manual has for the code in this part of the page. */
-async function commandFor(page: Page, id: string): Promise<string> {
+/** The first command that the manual has for the code in this part of the page, and the options that it offers. */
+async function commandFor(page: Page, id: string, ...options: readonly string[]): Promise<string> {
   const [code] = /[A-Z]+(?:_[A-Z]+)+/.exec(await text(page, id)) ?? [];
-  const manual = readFileSync(join(checkout, 'docs/reference/refusals.md'), 'utf8');
-  return new RegExp(`^\\| \`${code}\` .*?\`(dstack .*?)\``, 'm').exec(manual)?.[1] ?? '';
+  const manual = readFileSync(join(checkout, 'docs/reference/refusals.md'), 'utf8').split('\n');
+  const quoted = manual.find((row) => row.startsWith(`| \`${code}\``))?.split('`') ?? [];
+  return ['dstack ', ...options].map((start) => quoted.find((part) => part.startsWith(start))).join(' ');
 }
 
 /** Saves what the page's link downloads. */
@@ -185,7 +186,7 @@ test('a KMS with backup holders is restored by the command to which its page lea
     await navigate(page, `http://127.0.0.1:${port}/`);
     await shows(page, '2 backup holders each send their share');
     await expectAccessible(page, 'onboard-restore');
-    const command = (await commandFor(page, 'restore')).replace(/<.*>/, `http://127.0.0.1:${port}`);
+    const command = (await commandFor(page, 'restore', '--collateral')).replace(/<.*>/, `http://127.0.0.1:${port}`);
     expect(await text(page, 'restore')).not.toMatch(/[0-9a-f]{40}/);
     for (const identity of identities.slice(0, threshold)) {
       writeFileSync(join(directory, 'holder.key'), identity, { mode: 0o600 });
