@@ -41,8 +41,7 @@ const REMEDIES: { readonly [Code in DiagnosticCode]: (facts: Facts<Code>) => str
   APP_EPOCH_WENT_BACK: ({ app_id, app_epoch }) =>
     `put the newest policy back. Only if you went back on purpose, ${confirmAppEpoch(app_id, app_epoch)}`,
   APP_STRANDED_BY_CONTRACT: () => `A contract cannot let an application stay on its root: ${WITHOUT_STAY}`,
-  APP_STRANDED_BY_FILE: () =>
-    'Let them stay on their root first: run `dstack policy stay --policy <file>` on the master of the policy, and send that to every copy',
+  APP_STRANDED_BY_FILE: () => 'Let them stay on their root first: run `dstack policy stay --policy <file>`',
   APP_STRANDED_BY_SERVICE: () =>
     `First run \`dstack policy stay --policy <file>\` on the file of our policy service, or have yours send appRootEpoch and oldestRootEpoch. Upstream's services cannot express such a stay: with those, ${WITHOUT_STAY}`,
   BACKUP_MISSING: () => BACK_UP,
@@ -79,7 +78,7 @@ const REMEDIES: { readonly [Code in DiagnosticCode]: (facts: Facts<Code>) => str
       'Do not record the same leak again, since that also blocks the versions that you have allowed since',
     ].join('. '),
   LEAK_RECORD_MISSING: ({ app_id, app_epoch, unused_app_epoch: unused }) =>
-    `If a newer policy has the record, put the application's whole entry back from it. Otherwise run \`dstack policy leaked --app-id ${app_id} --to ${unused} --policy <file>\` for every copy of the policy, or make that edit in your policy service. That edit blocks all the application's versions so far, and gives it app epoch ${unused}, the first that is unused as far as this KMS knows. Only if the keys never leaked, ${confirmAppEpoch(app_id, app_epoch)}`,
+    `If a newer policy has the record, put the application's whole entry back from it. Otherwise run \`dstack policy leaked --app-id ${app_id} --to ${unused} --policy <file>\`, or make that edit in your policy service. That edit blocks all the application's versions so far, and gives it app epoch ${unused}, the first that is unused as far as this KMS knows. Only if the keys never leaked, ${confirmAppEpoch(app_id, app_epoch)}`,
   MORE_EPOCH_PROBLEMS: () => '`dstack kms epochs` lists them',
   NEW_ROOT_NOT_VERIFIED: () =>
     'Download bootstrap.json, and run `dstack verify bootstrap.json --online --expect expect.json --accept root-keys` with the expect.json that `dstack init` wrote for this KMS. On SEV-SNP add `--sev-snp-tcb-requirements minimum.json`, and on NitroTPM `--accept nitro-tpm`. Go on only if it says GENUINE',
@@ -128,7 +127,7 @@ const REMEDIES: { readonly [Code in DiagnosticCode]: (facts: Facts<Code>) => str
   ROOT_DIFFERS_AFTER_LEAK: () =>
     `If it is older, the thief may have it: register the held one. If it is newer, ${FETCH}`,
   ROOT_EPOCH_NOT_NAMED: () =>
-    `change the policy first, and send it to this KMS. For a stay, leave the current root as it is. The steps are in ${BY_HAND}#going-back`,
+    `change the policy first. For a stay, leave the current root as it is. The steps are in ${BY_HAND}#going-back`,
   ROOT_MISSING: () => FETCH,
   ROOT_NOT_CHOSEN: () =>
     'To give up a root that was never active, register the one before it, start, and run `dstack kms epochs discard`',

@@ -90,22 +90,18 @@ it('collects the versions of every leak, and allows none of them again', async (
 });
 
 it('takes the number of the last leak again only while no version is allowed, and then warns', async () => {
-  const [{ file, text }, copy, late] = [await policyWith(0), await policyWith(0), await policyWith(0)];
+  const { file, text } = await policyWith(0);
   const app = { ...file, appId: A };
   await leaked({ ...app, to: 1 });
-  expect(await leaked({ ...app, to: 1, copy: [copy.file.policy] })).toMatchObject({ status: 0 });
-  expect(copy.text()).toBe(text());
   // Users' policy services read this list.
   expect(JSON.parse(text()).apps[`0x${A.toUpperCase()}`].composeHashes).toEqual([]);
   await allow(undefined, { ...file, appId: B, composeHash: hash(2) });
   expect(await leaked({ ...app, to: 1 })).toMatchObject({ status: 0, json: { written: false } });
   const refusal = { code: 'REFUSED', message: expect.stringContaining('give --to 2') };
   await allow(undefined, { ...app, composeHash: hash(1) });
-  for (const others of [[], [copy.file.policy], [late.file.policy]])
-    await expect(leaked({ ...app, to: 1, copy: others })).rejects.toMatchObject(refusal);
+  await expect(leaked({ ...app, to: 1 })).rejects.toMatchObject(refusal);
   await revoke(undefined, { ...app, composeHash: hash(1) });
   expect((await leaked({ ...app, to: 1 })).text.at(-1)).toMatch(/^Warning: .* give --to 2\.$/);
-  expect(late.text()).not.toContain('leak');
   expect(await leaked({ ...app, to: 2 })).toMatchObject({ status: 0, json: { written: true } });
 });
 

@@ -152,7 +152,7 @@ it('serves nothing with half of a key pair, or at an address without a valid por
   const options = { ...(await fileWith(POLICY)), listen: { host: '127.0.0.1', port: 0 } };
   for (const half of [{ cert: 'cert.pem' }, { key: 'key.pem' }])
     await expect(servePolicy({ ...options, ...half })).rejects.toEqual(refusedWith('USAGE', 'both --cert and --key'));
-  const serve = policyCommand().commands.find((command) => command.name() === 'serve');
+  const serve = policyCommand(null).commands.find((command) => command.name() === 'serve');
   serve?.exitOverride().configureOutput({ writeErr() {} });
   for (const address of ['127.0.0.1', '127.0.0.1:65536'])
     expect(() => serve?.parseOptions(['--listen', address])).toThrow(

@@ -38,7 +38,10 @@ export async function project(files: Record<string, string> = {}) {
     expected: () => readExpectIn(folder),
     async init(options: Partial<InitOptions> = {}, file = 'compose.yaml') {
       const { text, json } = await init(at(file), { osImage: [], keepPrevious: false, force: false, ...options }, io);
-      return { text, ...(json as { warnings: string[]; changes: string[]; kept: string[]; written: string[] }) };
+      return {
+        text,
+        ...(json as Record<'warnings' | 'changes' | 'kept' | 'written', string[]> & { holders: object[] }),
+      };
     },
     /** Leaves the `system.json` of a development system, and makes this its shell. */
     enterDevelopment(image: string, kmsRoot = newRoot(), platform?: string): string {

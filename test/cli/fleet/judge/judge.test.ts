@@ -51,7 +51,7 @@ it.each<[string, Replica[], Partial<Picture>, string]>([
 
   ['a service behind the master', [WITNESS, B], numbered(6), 'POLICY_BEHIND p, REVISION_MISSED b'],
   [
-    'a master of another lineage',
+    'a file of another lineage',
     [replica('a', { policyDigest: 'other', revision: { number: 6, hash: 'aa', isRefusing: false } })],
     { store: { ...numbered(7).store, follows: () => false } },
     'POLICY_DIFFERS p',
