@@ -7,7 +7,7 @@ export const page: Page = {
   path: 'docs/reference/fleet-file.md',
   parts: settingsParts(fleetSchema, {
     tables: {
-      top: { keys: ['policy', 'root_ca', 'settings'] },
+      top: { keys: ['policy', 'root_ca', 'roots_url', 'settings'] },
       replicas: { keys: ['replica'] },
       machine: { keys: ['machine'] },
     },

@@ -213,7 +213,11 @@ const PARTS: Readonly<Record<string, readonly Row[]>> = {
         'MARK_APP_LEAK',
         'REVOKE_VERSIONS',
       ],
-      text: 'Make this change in a policy that the commands cannot edit.',
+      text: 'Under a contract, [this change waits](docs/guides/on-chain-policy.md#with-a-fleet). Its `who` is `you`, `signers` or `chain`, and `until` is the time, if that is known. Under a third-party policy service, make the change yourself.',
+    },
+    {
+      codes: ['CHANGE_CANCELLED'],
+      text: 'The change with this number was cancelled or taken back on the chain. If you still want it, repeat the command with `--again` and that number.',
     },
     {
       codes: ['APPLICATIONS_UNKNOWN'],
@@ -241,7 +245,7 @@ const PARTS: Readonly<Record<string, readonly Row[]>> = {
     },
     {
       codes: ['POLICY_NOT_CHECKED'],
-      text: 'The commands cannot read what a contract or a third-party service allows. Check it yourself, and give `--without policy` to `status`. On a chain, give it to the last step after a leak too.',
+      text: 'The commands do not read what the contracts of applications or a third-party service allow, or they could not read all of DstackKms. Check it yourself, and give `--without policy` to `status`. On a chain, give it to the last step after a leak too.',
     },
     {
       codes: ['NO_ADMIN_PORT', 'LOG_NOT_SAVED', 'ROOT_NOT_FETCHED'],

@@ -12,6 +12,7 @@ import type { EventReader } from './event-reader.js';
 import { readSafeFile } from './explain.js';
 import { type Inputs, readInputs } from './inputs.js';
 import { NO_IMPLEMENTATION, registerImplementation } from './new-application.js';
+import { RATE_LIMIT_MS } from './newest-plan.js';
 import { atNewestBlock } from './newest-view.js';
 import { comingRows, compareNextRow, warnOfLapses } from './next-epoch.js';
 import type { ChainAction, ChainOptions } from './options.js';
@@ -23,9 +24,6 @@ import { removeEntries } from './remove-entries.js';
 import { report, reportOnFile } from './report.js';
 import { activateRoot, compareRoots, registerRoots, warnOfStranded, withdrawRoot } from './roots.js';
 import { appRows, kmsRows, type Rows } from './rows.js';
-
-/** Milliseconds for which one request waits out a rate limit. A command has more time than a caller of the KMS. */
-const RATE_LIMIT_MS = 60_000;
 
 /** `dstack chain check | register | revoke`. Only reads the chain. */
 export async function runChainCommand(

@@ -29,7 +29,13 @@ export async function readSafeFile(path: string): Promise<SafeFile> {
   return batch;
 }
 
-export async function explainCall(scope: Scope, timelocks: Timelocks, call: RawCall): Promise<Explanation> {
+/** @param earlier the calls before it in the same file */
+export async function explainCall(
+  scope: Scope,
+  timelocks: Timelocks,
+  call: RawCall,
+  earlier: readonly RawCall[],
+): Promise<Explanation> {
   const { to, value, data } = call;
   const { kind, name } = await targetOf(scope, to);
   const found = proposalIn(data);
@@ -60,13 +66,19 @@ export async function explainCall(scope: Scope, timelocks: Timelocks, call: RawC
   const { proposal, delay } = found;
   const id = idOf(proposal);
   const after = proposal.predecessor === ZERO_HASH ? '' : `, to run after operation ${proposal.predecessor}`;
+  const isScheduledAtOnce = earlier.some((one) => {
+    const other = one.to === to ? proposalIn(one.data) : null;
+    return other?.delay === 0n && idOf(other.proposal) === id;
+  });
   const parts = [
     delay === null
       ? `execute operation ${id} in ${place}${after}`
       : `schedule operation ${id} in ${place}, with a delay of ${delay} s${after}`,
     ...(kind === null
       ? []
-      : [stateInWords(scope, await stateOf(scope.head, to, id), delay === null ? 'waiting' : 'unscheduled')]),
+      : isScheduledAtOnce && delay === null
+        ? ['this file schedules it without a delay']
+        : [stateInWords(scope, await stateOf(scope.head, to, id), delay === null ? 'waiting' : 'unscheduled')]),
     delay === null ? 'it makes these changes' : 'only its execution makes these changes',
   ];
   return {

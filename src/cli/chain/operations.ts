@@ -192,7 +192,7 @@ function isRegistration({ call }: Step): boolean {
  * An operation runs only once. Its salt is the first unused one, so a later run finds what an earlier one scheduled,
  * even where the providers show no events.
  */
-async function nextOperation(
+export async function nextOperation(
   plan: Plan,
   { address }: Timelock,
   steps: readonly Step[],

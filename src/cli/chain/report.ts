@@ -200,7 +200,9 @@ export async function reportOnFile(
 ): Promise<CommandResult> {
   const { chainId } = plan.view.config;
   for (const delegate of new Set(delegates)) await checkMultiSend(plan, delegate);
-  const explained = await inParallel(calls, (call) => explainCall(plan.scope, plan.timelocks, call));
+  const explained = await inParallel(calls.entries(), ([index, call]) =>
+    explainCall(plan.scope, plan.timelocks, call, calls.slice(0, index)),
+  );
   if (fileChain !== BigInt(chainId))
     plan.note(
       'failed',

@@ -1,3 +1,5 @@
+import { keccak256 } from '../../lib/crypto/keccak.js';
+import { hex } from '../../lib/encoding/hex.js';
 import { CommandError } from '../../lib/errors/command-error.js';
 import { appList, type KeyHistory, LOG_LIMITS } from '../../kms/rotation/key-history.js';
 import type { Hex } from '../../kms/policy/chain/abi.js';
@@ -132,6 +134,20 @@ export async function activateRoot(
   plan.add('owner', contract, ACTIVATE_ROOT, epoch, hash);
 }
 
+/** Activates a root that an earlier step of the plan registers. The contract compares the hash, so no other root passes. */
+export async function activateNewRoot(
+  plan: Plan,
+  { contract, current }: Rows,
+  epoch: bigint,
+  own: Roots,
+): Promise<void> {
+  if (epoch !== current + 1n) throw new CommandError('REFUSED', `only root epoch ${current + 1n} can be activated`);
+  const [, , , before] = await plan.view.head.read(contract, KMS.rootEpoch(current));
+  const bytes = (value: Hex): Buffer => Buffer.from(value.slice(2), 'hex');
+  const hash = keccak256(Buffer.concat([bytes(before), keccak256(bytes(own.ca)), keccak256(bytes(own.k256))]));
+  plan.add('owner', contract, ACTIVATE_ROOT, epoch, `0x${hex(hash)}`);
+}
+
 export function warnOfStranded(plan: Plan, { apps, extent }: KeyHistory): void {
   const ids = [...apps].flatMap(([id, { isPinned }]) => (isPinned ? [] : [id]));
   const named = ids.length === 0 ? '' : ` These are not known to send their pin: ${appList(ids)}.`;
@@ -170,7 +186,7 @@ async function wasEverProposed(plan: Plan, { contract, rootCount }: Rows, epoch:
 }
 
 /** By epoch. Before any is registered, `kmsInfo` stands for epoch 0. */
-async function publishedRoots({ view }: Plan): Promise<readonly Roots[]> {
+export async function publishedRoots({ view }: Plan): Promise<readonly Roots[]> {
   const { head, config } = view;
   const { rootCount } = await generationAt(view, head);
   const roots = await inParallel(rowsBetween(0n, BigInt(rootCount) - 1n), async (epoch) => {

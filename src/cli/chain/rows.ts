@@ -49,11 +49,11 @@ export async function appRows({ view }: Plan, contract: Hex): Promise<Rows> {
   };
 }
 
-/** Returns those of the entries that a root epoch lists, each as an option of `dstack chain`. */
-export async function listedIn({ head, config }: View, epoch: number, options: ChainOptions): Promise<string[]> {
-  const listed: string[] = [];
+/** Returns those of the entries that a root epoch lists. */
+export async function listedIn({ head, config }: View, epoch: number, options: ChainOptions): Promise<Entry[]> {
+  const listed: Entry[] = [];
   for (const entry of entriesOf({ kind: 'root' }, options))
-    if ((await head.probe(config.kmsContract, isListed(entry, BigInt(epoch)))) === true) listed.push(asOption(entry));
+    if ((await head.probe(config.kmsContract, isListed(entry, BigInt(epoch)))) === true) listed.push(entry);
   return listed;
 }
 

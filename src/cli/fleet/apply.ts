@@ -20,16 +20,14 @@ import {
   outdatedMachines,
   recordAdopted,
 } from './machines/machines.js';
+import { firstRegistration } from './machines/allowance.js';
 import { metaOf } from './state/main-port.js';
 import { demandDeployed, describeAndList } from './machines/new-machines.js';
 import { observe, type Picture } from './state/picture.js';
-import {
-  allowedKmsMeasurements,
-  changePolicy,
-  demandReadablePart,
-  policyOf,
-  registrationStep,
-} from './policy/policy-steps.js';
+import { isOnChain } from './policy/by-hand.js';
+import { changePolicy, readPolicy } from './policy/change-policy.js';
+import { measurementsIn } from './policy/policy.js';
+import { demandReadablePart, policyOf } from './policy/store-contents.js';
 import { answersOnAdminPort, type Replica, serves } from './state/replicas.js';
 import { demandNoLockout } from './machines/replacement.js';
 import { retireUnlisted } from './machines/retire.js';
@@ -49,10 +47,10 @@ export async function apply(run: Run): Promise<readonly string[]> {
   if (leakWarning !== null) run.say(leakWarning);
   warnOfChangedPins(run);
   await adoptRoots(run);
-  const firstRoot = trustedRoots(fleet)[0] ?? (await makeFirstRoot(run));
-  // Only a root that this command has made is registered in the policy. An adopted root is recorded without evidence.
-  const wasMadeHere = firstRoot.attestation !== '';
-  if (wasMadeHere && trustedRoots(fleet).length === 1) await changePolicy(run, registrationStep(fleet, 0, firstRoot));
+  if (trustedRoots(fleet).length === 0) await makeFirstRoot(run);
+  // A chain gets it in one change with the next machines.
+  const registration = isOnChain(fleet) ? null : firstRegistration(fleet);
+  if (registration !== null) await changePolicy(run, registration);
   await adoptMachines(run);
   await updateAdminAddresses(fleet);
   await demandNoLockout(run);
@@ -93,12 +91,12 @@ function warnOfChangedPins(run: Run): void {
 }
 
 /** Has the first machine make the first root. The other machines pin that root, so they can only be described afterwards. */
-async function makeFirstRoot(run: Run): Promise<Root> {
+async function makeFirstRoot(run: Run): Promise<void> {
   const { fleet, say } = run;
-  if (await hasSignsOfKms(fleet))
+  if (await hasSignsOfKms(run))
     throw refused(
       `no second root is made, since the policy or the machines show that a KMS exists. ${ADOPT}.`,
-      'If the policy only lists the machine of an earlier attempt that made no root keys, have the host delete that VM, and remove its measurement with `dstack policy revoke-kms`.',
+      `If the policy only lists the machine of an earlier attempt that made no root keys, have the host delete that VM, and remove its measurement with \`dstack ${isOnChain(fleet) ? 'chain revoke' : 'policy revoke-kms'}\`.`,
     );
   await demandNoApplication(fleet);
   const { picture, replica } = await describeFirstMachine(run);
@@ -116,14 +114,14 @@ async function makeFirstRoot(run: Run): Promise<Root> {
     throw refused(`${replica.url} has a root already, and shows no evidence of how that root was made. ${ADOPT}`);
   await trustRootInSetup(run, 0, root, replica);
   if (isInSetup) await finishSetup(run, replica);
-  return root;
 }
 
 /**
  * True if fleet.toml, the machines or the policy show a KMS that has root keys already.
  * @throws CommandError REFUSED if the policy's list of roots cannot be read
  */
-async function hasSignsOfKms(fleet: FleetFile): Promise<boolean> {
+async function hasSignsOfKms(run: Run): Promise<boolean> {
+  const { fleet } = run;
   const machines = readMachines(fleet);
   if (fleet.replicas.some(({ isAdopted }) => isAdopted)) return true;
   if (machines.some(({ expectedRoot }) => expectedRoot !== null)) return true;
@@ -132,9 +130,10 @@ async function hasSignsOfKms(fleet: FleetFile): Promise<boolean> {
     'general',
     'no root is made, since the policy has a mistake and so does not show whether a KMS exists. Correct the policy, and repeat this command:',
   );
-  if ((await policyOf(fleet))?.general?.rootEpochs.length) return true;
+  const view = await readPolicy(run, true);
+  if (view?.roots?.keys.length) return true;
   const ownMeasurements = machines.flatMap(measurementsOf);
-  return (await allowedKmsMeasurements(fleet)).some((listed) => !ownMeasurements.includes(listed));
+  return measurementsIn(view).some((listed) => !ownMeasurements.includes(listed));
 }
 
 /** The first machine would refuse to make a root then, so the operator is told before it is deployed. */

@@ -31,6 +31,7 @@ import { status } from './status.js';
 export interface FleetOptions {
   readonly file: string;
   readonly without: readonly string[];
+  readonly again?: readonly number[];
 }
 
 export interface RotateOptions extends FleetOptions {
@@ -91,7 +92,7 @@ function unlessLeakIsOpen(procedure: Procedure): Procedure {
 }
 
 /** Reads fleet.toml, and sorts the values of --without into names of replicas, measurements of other KMSs, application ids and the policy. */
-function runOf({ file, without: withoutValues }: FleetOptions, say: Run['say']): Run {
+function runOf({ file, without: withoutValues, again = [] }: FleetOptions, say: Run['say']): Run {
   const isMeasurement = (text: string): boolean => /^[0-9a-f]{64}$/.test(text);
   const fleet = readFleetFile(file);
   const names = new Set([...fleet.replicas, ...readMachines(fleet)].map(({ name }) => name));
@@ -101,6 +102,7 @@ function runOf({ file, without: withoutValues }: FleetOptions, say: Run['say']):
   const run: Run = {
     fleet,
     without,
+    again,
     otherKmss: withoutValues.filter(isMeasurement),
     withoutApps: withoutValues.filter(isAppId),
     withoutPolicy: withoutValues.some(isPolicy),

@@ -23,14 +23,25 @@ export function fleetCommand(): Command {
         .argParser(oneHexArgument(20))
         .conflicts(['activate', 'revoke']),
     )
-    .option('--to <number>', 'its new app epoch', epochArgument);
+    .option('--to <number>', 'its new app epoch', epochArgument)
+    .addOption(againOption());
   return new Command('fleet')
     .description('all replicas of a KMS, as fleet.toml describes them')
     .addCommand(subcommand('status', 'compare the replicas with each other and with the file'))
-    .addCommand(subcommand('apply', 'describe, bootstrap, join and retire machines until the fleet matches the file'))
+    .addCommand(
+      subcommand('apply', 'describe, bootstrap, join and retire machines until the fleet matches the file').addOption(
+        againOption(),
+      ),
+    )
     .addCommand(subcommand('backup', 'save the roots for their holders, with policy, settings and audit logs'))
     .addCommand(rotate)
     .addCommand(recoverCommand());
+}
+
+function againOption(): Option {
+  return new Option('--again <number>', 'propose this cancelled change to the chain again; may be repeated').argParser(
+    (text: string, earlier: readonly number[] = []) => [...earlier, epochArgument(text)],
+  );
 }
 
 function recoverCommand(): Command {

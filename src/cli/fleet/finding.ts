@@ -109,6 +109,7 @@ export const CODES = {
   SET_APP_EPOCH: ['step', 'change-policy'],
   MARK_APP_LEAK: ['step', 'change-policy'],
   REVOKE_VERSIONS: ['step', 'change-policy'],
+  CHANGE_CANCELLED: ['step', 'inspect'],
   PLATFORM_REFUSED: ['step', 'inspect'],
   PROOF_NEEDED: ['step', 'inspect'],
   NEXT_COMMAND: ['step', 'run'],

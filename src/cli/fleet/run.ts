@@ -14,6 +14,8 @@ export interface Run {
   readonly withoutApps?: readonly string[];
   /** True if the operator checks a policy that the commands cannot read. */
   readonly withoutPolicy?: boolean;
+  /** The numbers of cancelled changes that the operator asks for again. */
+  readonly again?: readonly number[];
   /** Announces a step before it is taken. */
   readonly say: (line: string) => void;
   /** Collects the findings that do not stop the command, for its result. */

@@ -10,6 +10,7 @@ import { withoutEffects } from './judge/effects.js';
 import { unrecordedLeakWarning } from './leak/leak-advice.js';
 import { withPastLeaks } from './leak/leaked-apps.js';
 import { isReplacingRoot } from './leak/open-leak.js';
+import { chainFindings } from './policy/chain-findings.js';
 import { observe, type Picture, withDetails } from './state/picture.js';
 import { problemLines } from './judge/problem-lines.js';
 import { answersOnAdminPort, newestHeldRootEpoch, type Replica, serves } from './state/replicas.js';
@@ -19,7 +20,11 @@ import { logGaps } from './logs/saved-logs.js';
 /** Reports the state of each replica, and every finding. If the fleet works, this also brings kms-ca.pem up to date. */
 export async function status(run: Run): Promise<CommandResult> {
   const picture = await withDetails(await observe(run));
-  const findings = [...judge(await withPastLeaks(run, picture)), ...(await logGaps(run.fleet))];
+  const findings = [
+    ...judge(await withPastLeaks(run, picture)),
+    ...(await logGaps(run.fleet)),
+    ...(await chainFindings(run, picture)),
+  ];
   if (isFleetWorking(findings)) await writeServedRootCa(picture);
   return reportOf(
     picture,

@@ -1,11 +1,16 @@
-// One fleet on a chain, in order. Its operator sends only the transactions that the commands print.
+// One fleet on a chain, in order. A Safe sends the files that the commands write, through a timelock.
+import { globSync } from 'node:fs';
+import { dirname, join } from 'node:path';
 import { setTimeout as sleep } from 'node:timers/promises';
 import { afterAll, expect, it, vi } from 'vitest';
+import { CANCEL, idOf } from '../../../src/cli/chain/timelock.js';
+import { readChanges } from '../../../src/cli/fleet/folder/changes.js';
+import { proposalOf } from '../../../src/cli/fleet/policy/chain-fates.js';
+import { contractFunction } from '../../../src/kms/policy/chain/abi.js';
 import { sha256 } from '../../../src/lib/crypto/sha256.js';
 import { hex } from '../../../src/lib/encoding/hex.js';
 import { developmentPpid } from '../../../src/simulator/tdx/tdx-pki.js';
-import { dstack } from '../../support/bin/run-dstack.js';
-import { runScript } from '../../support/chain/cast.js';
+import { Governance } from '../../support/chain/governance.js';
 import { startTestChain } from '../../support/chain/test-chain.js';
 import { APP, Operator } from '../../support/fleet/operator.js';
 import { startPractice } from '../../support/fleet/practice.js';
@@ -14,23 +19,28 @@ vi.setConfig({ testTimeout: 400_000 });
 const [practice, node] = await Promise.all([startPractice(), startTestChain()]);
 afterAll(() => Promise.all([practice.close(), node.stop()]));
 const operator = new Operator(practice);
-const image = `--os-image 0x${hex(practice.workspace.image)}`;
+const governance = await Governance.deploy(node.chain.url, 0);
+const image = hex(practice.workspace.image);
+const changes = () => readChanges({ directory: dirname(practice.fleetFile) });
+const files = (): string[] => globSync(join(dirname(practice.fleetFile), 'changes', '*'));
 
-async function send(words: string): Promise<void> {
-  const { status, stdout, stderr } = await dstack(['chain', ...words.split(' '), '--config', practice.fleetFile]);
-  expect(status, words + stdout + stderr).toBe(0);
-  await runScript(node, [String(stdout)]);
-  // Anvil confirms at once, but a KMS uses a head block for one second (docs/spec/chain.md section 2.1).
-  await sleep(1_100);
+/** Anvil confirms at once, but a KMS uses a head block for one second (docs/spec/chain.md section 2.1). */
+const settle = (): Promise<void> => sleep(1_100);
+
+/** Changes a list of DstackKms without the fleet, while the delay is zero. */
+async function edit(name: string, lastEpoch: bigint, value: string): Promise<void> {
+  const signature = `${name}AtEpochs(uint256,uint256,bytes32)`;
+  const execute = await governance.schedule(node.kms, signature, 0n, lastEpoch, `0x${value}`);
+  await execute();
 }
 
-async function follow(command: string, change = (text: string) => text, status = 4): Promise<string> {
-  const printed = await operator.run(command, status);
-  const text = change(printed)
-    .replaceAll(/<device.*?>/g, hex(sha256(developmentPpid(practice.workspace.seed))))
-    .replaceAll(/<where.*?>/g, 'https://example.com/root.json');
-  expect(text).toContain('  dstack chain ');
-  for (const [, words = ''] of text.matchAll(/^ +dstack chain (.*)/gm)) await send(words);
+/** Runs a command that must write one file, and imports that. */
+async function sign(command: string): Promise<string> {
+  const printed = await operator.run(command, 4);
+  expect(files(), printed).toHaveLength(1);
+  expect(printed).toContain(`imports ${files()[0]}`);
+  await governance.importFile(String(files()[0]));
+  await settle();
   return printed;
 }
 
@@ -47,44 +57,64 @@ async function finish(command: string, expected = 0): Promise<string> {
 
 it('sets up two replicas', async () => {
   const chain = Object.entries(node.settings).map(([key, value]) => `auth_api.chain.${key} = ${JSON.stringify(value)}`);
-  operator.edit(/^policy = .*/m, '');
+  await node.chain.placeApp(node.kms, `0x${APP.appId}`, `0x${APP.composeHash}`);
+  await governance.takeOver(node.kms);
+  operator.edit(/^policy = .*/m, 'roots_url = "https://example.com/roots"');
   operator.edit(
     /^auth_api.*/m,
     ['auth_api.insecure_allow_few_providers = true', 'auth_api.type = "chain"', ...chain].join('\n'),
   );
   practice.addReplicas('a', 'b');
-  await operator.run('apply', 4);
+  expect(await operator.run('apply', 4)).toMatch(/machine\.device.*Deploy a /s);
   await practice.deploy('a');
-  await follow('apply', undefined, 1);
-  await follow('apply');
+  operator.edit(/^\[machine\]/m, `[machine]\ndevice = "${hex(sha256(developmentPpid(practice.workspace.seed)))}"`);
+  expect(await sign('apply')).toContain('Change 1: allow the KMS a.');
+  expect(await sign('apply')).toContain('Change 2: register root epoch 0 and allow the KMS b.');
   await practice.deploy('b');
   // Readiness keeps the chain's earlier refusal for some seconds, which is less than a real machine needs to boot.
   const report = async () => JSON.parse((await operator.start('status --json')).text).replicas[0];
   await expect.poll(report, { timeout: 60_000, interval: 1_000 }).toMatchObject({ name: 'a', state: 'serving' });
   await operator.run('apply');
-  await node.chain.placeApp(node.kms, `0x${APP.appId}`, `0x${APP.composeHash}`);
-  await send(`register ${image}`);
+  expect(files()).toEqual([]);
+  await edit('addOsImageHash', 0n, image);
   await expect.poll(() => operator.key(operator.portOf('b')), { timeout: 10_000 }).toMatch(/^[0-9a-f]{64}$/);
 });
 
-it('advises no activation before the next epoch lists the images that applications use', async () => {
-  expect(await follow('rotate')).toContain('register root epoch 0');
-  expect(await follow('rotate', (text) => text.replace(` ${image}`, ''))).toContain(image);
-  expect(await follow('rotate --activate')).not.toContain('activate root epoch 1');
-  expect(await follow('rotate --activate')).toContain('cannot be undone');
+it('activates no root beside a KMS that the folder does not know', async () => {
+  expect(await sign('rotate')).toContain('Change 3: register root epoch 1 and carry');
+  const other = 'ee'.repeat(32);
+  await edit('addKmsAggregatedMr', 0n, other);
+  expect(await finish('rotate --activate', 1)).toMatch(
+    /nothing was activated.*dstack chain revoke --mr-aggregated e{64}/s,
+  );
+  expect(await sign(`rotate --activate --without ${other}`)).toMatch(
+    /cannot let an application stay.*cannot be undone/s,
+  );
   expect(await finish('rotate --activate')).toContain('Every replica serves root epoch 1');
   expect(await operator.key(operator.portOf('a'))).toMatch(/^[0-9a-f]{64}$/);
 });
 
-it('leaves a leaked root, and brings no revoked image back', async () => {
+it('leaves a leaked root after a delay, and brings no revoked image or cancelled change back', async () => {
   expect(await operator.run(`rotate --leaked --app ${APP.appId} --to 1`, 1)).toContain('cannot record a leak');
-  await send(`revoke ${image}`);
+  await edit('removeOsImageHash', 1n, image);
   const old = operator.portOf('a');
   practice.removeReplicas('a', 'b');
   practice.addReplicas('c', 'd');
-  await follow('rotate --leaked');
+  expect(await sign('rotate --leaked')).toContain('Change 5: allow the KMS c and allow the KMS d.');
   await practice.deploy('c', 'd');
-  expect(await follow('rotate --leaked --activate')).not.toContain(image);
+  await (
+    await governance.schedule(governance.timelock, 'updateDelay(uint256)', 2n)
+  )();
+  expect(await sign('rotate --leaked --activate')).toMatch(/Change 6: remove every KMS but .* activate root epoch 2/);
+  expect(JSON.stringify(changes().at(-1))).not.toContain(image);
+  for (const record of changes().slice(-1))
+    await governance.send([{ to: governance.timelock, data: contractFunction(CANCEL)(idOf(proposalOf(record))).data }]);
+  expect(await operator.run('rotate --leaked --activate', 1)).toContain('--again 6');
+  await sign('rotate --leaked --activate --again 6');
+  expect(await operator.run('status', 1)).toMatch(/Change 7: .*Waiting for the timelock until/s);
+  await node.chain.rpc('evm_increaseTime', 2);
+  await node.chain.rpc('anvil_mine');
+  await sign('rotate --leaked --activate');
   expect(await finish('rotate --leaked --activate', 4)).toMatch(/Root epoch 2 is served.*--without policy/s);
   await operator.run('rotate --leaked --activate --without policy');
   expect(await operator.run('status', 3)).toContain('--without policy');

@@ -235,7 +235,7 @@ describe('rotate', () => {
     const run = (await soundFleet()).withPolicy({ kms: { mrAggregated: [STRANGER] } });
     const tokenKeys = { folder: 'issuer/new', issuer: 'https://issuer.example.com', keys: [] };
     const picture = await observe(run);
-    const prepared = { epoch: 1, picture, chainEntries: '', backupAdvice: '', tokenKeys, stranded: [] };
+    const prepared = { epoch: 1, picture, backupAdvice: '', tokenKeys, stranded: [] };
     expect(reportStranded(run.fleet, prepared, true).message).toMatch(
       new RegExp(`publish issuer/new.*the KMS ${STRANGER}.*To go on all the same`, 's'),
     );

@@ -24,7 +24,7 @@ import { isNewestRootBackedUp } from '../judge/upkeep.js';
 import { sinceLastBackup } from './last-backup.js';
 import { fetchLateLogs } from '../logs/late-logs.js';
 import { observe, type Picture } from '../state/picture.js';
-import { policyCopy } from '../policy/policy-steps.js';
+import { policyCopy } from '../policy/store-contents.js';
 import type { Administered } from '../state/replicas.js';
 import { refused, type Run, warn } from '../run.js';
 import { mergeReturnedLogFiles, saveLogOf, warnOfGaps } from '../logs/saved-logs.js';

@@ -26,7 +26,7 @@ const STATE = [
   'retired/*/{machine.json,listed,set-up,log-not-saved}',
   'roots/*.{json,pem}',
   'secrets/{admin-*.token,.gitignore}',
-  '{kms-ca.pem,app-epochs.json,leak.json,leaked-roots.json,leaked-versions.json}',
+  '{kms-ca.pem,app-epochs.json,changes.json,leak.json,leaked-roots.json,leaked-versions.json}',
   'unchecked-leak-*.json',
 ];
 

@@ -6,9 +6,9 @@ import type { RolledBackApp } from '../state/app-epochs.js';
 import { type Finding, finding, POLICY } from '../finding.js';
 import type { Machine } from '../folder/machines.js';
 import { CURRENT_CA } from '../../shared/fleet-folder/paths.js';
+import { isOnChain, kmsCommand } from '../policy/by-hand.js';
 import { measurementsOf } from '../machines/machines.js';
 import type { Picture, Store } from '../state/picture.js';
-import { policyOptions } from '../../shared/fleet-file/policy-places.js';
 import { versionsIn } from '../policy/policy-versions.js';
 import { answersOnAdminPort, type Replica, serves, type Serving } from '../state/replicas.js';
 import { lossOf } from './lost-revisions.js';
@@ -155,7 +155,9 @@ function* missingDigestFindings(picture: Picture, isCauseReported: boolean): Ite
     yield finding(
       'POLICY_NOT_CHECKED',
       POLICY,
-      `The policy has no digest (a hash of its content), which is normal for a contract or a third-party policy service. So only the policy's address was compared, and not what the policy allows. Check that yourself, on a chain with \`dstack chain check\`, and give \`dstack fleet status\` the option --without ${POLICY}.`,
+      isOnChain(picture.fleet)
+        ? `The contracts of applications were not read. Check what they allow with \`dstack chain check --app-id\`, and give \`dstack fleet status\` the option --without ${POLICY}.`
+        : `The policy has no digest (a hash of its content), which is normal for a third-party policy service. So only the policy's address was compared, and not what the policy allows. Check that yourself, and give \`dstack fleet status\` the option --without ${POLICY}.`,
     );
   for (const { name, policyDigest } of replicas)
     if (policyDigest === null && !isCauseReported)
@@ -163,7 +165,7 @@ function* missingDigestFindings(picture: Picture, isCauseReported: boolean): Ite
 }
 
 /** The measurements that this policy allows for a KMS, and that none of these machines has. */
-export function allowedMeasurementsNotAmong(machines: readonly Machine[], policy: PolicyParts | undefined): string[] {
+function allowedMeasurementsNotAmong(machines: readonly Machine[], policy: PolicyParts | undefined): string[] {
   const known = machines.flatMap(measurementsOf);
   const allowed = new Set(policy?.kms?.mrAggregated);
   return [...allowed].filter((one) => !known.includes(one));
@@ -201,7 +203,7 @@ export function unknownKmsFinding(fleet: Picture['fleet'], measurement: string):
   return finding(
     'UNKNOWN_KMS',
     measurement,
-    `the policy allows the KMS ${measurement}, which this folder does not know. That KMS would stop serving when a new root is activated. If a colleague has added it, get their copy of the folder. If nobody needs it, remove it with \`dstack policy revoke-kms --measurement ${measurement} ${policyOptions(fleet)}\`, since it can get the root keys. If it belongs elsewhere, add --without ${measurement}. In a planned rotation, you must then bring the new root to that KMS yourself: see step 4 of "The root" in docs/reference/rotation-by-hand.md`,
+    `the policy allows the KMS ${measurement}, which this folder does not know. That KMS would stop serving when a new root is activated. If a colleague has added it, get their copy of the folder. If nobody needs it, remove it with \`${kmsCommand(fleet, 'revoke', [measurement])}\`, since it can get the root keys. If it belongs elsewhere, add --without ${measurement}. In a planned rotation, you must then bring the new root to that KMS yourself: see step 4 of "The root" in docs/reference/rotation-by-hand.md`,
   );
 }
 

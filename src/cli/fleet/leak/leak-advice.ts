@@ -13,7 +13,7 @@ import { isInFleetFile, namesOf, type Serving } from '../state/replicas.js';
 import type { TokenKeys } from '../rotation/token-keys.js';
 
 export const UNREAD_POLICY =
-  'This command cannot read your policy, so it has not checked that anything is revoked. Revoke every old KMS and every earlier version there yourself, on a chain with `dstack chain revoke`.';
+  'This command does not read the contracts of applications, so it has not checked that their versions are revoked. Revoke every earlier version yourself, with `dstack chain revoke`.';
 
 export const SEAL_NOTHING =
   'Tell the owners of all applications to seal no secret until the new root is active. The old replicas do not know of the leak, and the thief could open such a secret.';

@@ -8,7 +8,7 @@ import { addVersionsToLeak, recordsOf, saveUncheckedLeak } from '../../shared/fl
 import { lookAt } from '../state/look.js';
 import { AFTER_LEAK, noteIncompleteLogs } from './open-leak.js';
 import { policyOptions } from '../../shared/fleet-file/policy-places.js';
-import { allowedComposeHashes } from '../policy/policy-steps.js';
+import { allowedComposeHashes } from '../policy/store-contents.js';
 import {
   type Administered,
   answersOnAdminPort,

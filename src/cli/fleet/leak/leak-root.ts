@@ -1,6 +1,5 @@
 // Makes the root that follows a leak, and puts it in force. The old machines are those from before the leak, which have
 // left fleet.toml.
-import { endStays, revokeKms, withdrawRoot } from '../../policy/changes.js';
 import { listsOf } from '../policy/chain-lists.js';
 import { DEPLOY_AGAIN, finding, PersonMustAct } from '../finding.js';
 import { readMachines } from '../folder/machines.js';
@@ -10,7 +9,8 @@ import { closeHandoverWindows, finishSetup, provision, rootInSetupOf, sourceAmon
 import { demandOldMachine } from './leak-source.js';
 import { lookAt } from '../state/look.js';
 import { measurementsOf } from '../machines/machines.js';
-import { activationStep, changePolicy, type PolicyStep, registrationStep } from '../policy/policy-steps.js';
+import { changePolicy, readPolicy } from '../policy/change-policy.js';
+import { activation, type Change, registration } from '../policy/change.js';
 import { answersOnAdminPort, listedNamesByMeasurement, type Replica, serves } from '../state/replicas.js';
 import { refused, type Run } from '../run.js';
 import { isSameRoot, trustRootInSetup } from '../state/trusted-roots.js';
@@ -61,27 +61,21 @@ function askForEmptyDisk({ name }: Replica): PersonMustAct {
  */
 async function preparePolicy(run: Run, epoch: number, firstRoot: Root | undefined): Promise<void> {
   if (firstRoot !== undefined && epoch === 1)
-    await changePolicy(run, {
-      ...registrationStep(run.fleet, 0, firstRoot),
-      behind: () => oldMachinesShowing(run, 0, 'unregistered'),
-    });
-  await changePolicy(run, {
+    await changePolicy(run, registration(0, firstRoot), () => oldMachinesShowing(run, 0, 'unregistered'));
+  const withdrawal: Change = {
     code: 'WITHDRAW_ROOT',
     subject: String(epoch),
-    order: `withdraw the root that was prepared as epoch ${epoch} before the leak`,
-    onChain: [`revoke --root-epoch ${epoch}`],
-    edit: (policy) => withdrawRoot(policy, epoch),
-    behind: () => oldMachinesShowing(run, epoch, 'registered'),
-  });
+    edits: [{ kind: 'withdraw-root', epoch }],
+  };
+  await changePolicy(run, withdrawal, () => oldMachinesShowing(run, epoch, 'registered'));
 }
 
 /**
- * Names the old machines that show the root of this epoch in this state. They are asked only if a person edits the
- * policy, since nothing else can then tell whether the edit was made. If the commands edit the policy, the result is
- * empty.
+ * Names the old machines that show the root of this epoch in this state. They are asked only if the commands cannot read
+ * the policy, since nothing else can then tell whether the edit was made. Otherwise the result is empty.
  */
 async function oldMachinesShowing(run: Run, epoch: number, rootState: string): Promise<string[]> {
-  if (run.fleet.policy !== null) return [];
+  if ((await readPolicy(run)) !== null) return [];
   const old = (await lookAt(run, 'leaving')).filter(answersOnAdminPort);
   return old.filter(({ port }) => port.roots[epoch]?.state === rootState).map(({ name }) => name);
 }
@@ -97,7 +91,7 @@ async function joinAndCreateRoot(run: Run, maker: Replica, old: readonly Replica
 
 /** Puts the new root in force, and checks that the new machines know of the leak. */
 export async function activateAfterLeak(run: Run, epoch: number, root: Root): Promise<void> {
-  await changePolicy(run, await replacementStep(run, epoch, root));
+  await changePolicy(run, await replacement(run, epoch, root), () => newMachinesBehind(run));
   // The request for the root was plain HTTP, so somebody could have removed the mention of the leak from it.
   for (const { name, port } of (await lookAt(run, 'listed')).filter(answersOnAdminPort))
     if (port.roots[epoch - 1]?.leaked !== true || !isSameRoot(port.roots[epoch], root))
@@ -106,42 +100,28 @@ export async function activateAfterLeak(run: Run, epoch: number, root: Root): Pr
       );
 }
 
-/** One edit removes the old machines and activates the root, so that no old machine is ever allowed beside the new root. */
-async function replacementStep(run: Run, epoch: number, root: Root): Promise<PolicyStep> {
+/** One change removes the old machines and activates the root, so that no old machine is ever allowed beside the new root. */
+async function replacement(run: Run, epoch: number, root: Root): Promise<Change> {
   const { fleet } = run;
-  const newMachines = listedNamesByMeasurement(fleet);
-  const { options } = await listsOf(run, epoch);
-  const registration = registrationStep(fleet, epoch, root, options);
-  const activation = activationStep(fleet, epoch, options);
-  const oldMeasurements = readMachines(fleet)
-    .flatMap(measurementsOf)
-    .filter((one) => !newMachines.has(one));
+  const kept = [...listedNamesByMeasurement(fleet).keys()];
+  const known = readMachines(fleet).flatMap(measurementsOf);
   return {
     code: 'REPLACE_LEAKED_ROOT',
     subject: String(epoch),
-    order: `remove every KMS but the new ones, end all stays, ${registration.order}, and ${activation.order}`,
-    onChain: [
-      `revoke --mr-aggregated ${oldMeasurements.join(' --mr-aggregated ')}`,
-      ...registration.onChain,
-      ...activation.onChain,
+    edits: [
+      { kind: 'remove-other-kmss', kept, known },
+      { kind: 'end-stays', epoch },
+      ...registration(epoch, root).edits,
+      ...(await listsOf(run, epoch)),
+      activation(epoch, root, null),
     ],
-    edit(policy) {
-      const { kms, general } = policy.review().parts;
-      for (const listed of kms?.mrAggregated ?? []) if (!newMachines.has(listed)) revokeKms(policy, listed);
-      // A repeated run keeps the stays that were added after the activation. The operator uses them to save data.
-      if (general?.currentRootEpoch === epoch) return;
-      endStays(policy);
-      // Another workstation may have prepared a root on the old machines since.
-      withdrawRoot(policy, epoch);
-      registration.edit(policy);
-      activation.edit(policy);
-    },
-    async behind() {
-      const replicas = await lookAt(run, 'listed');
-      // A new machine that is ready, and has answered on its admin port, serves the new root. One is enough, since the
-      // others join later.
-      const isInForce = replicas.some((one) => answersOnAdminPort(one) && one.isReady);
-      return isInForce ? [] : replicas.map(({ name }) => name);
-    },
   };
+}
+
+async function newMachinesBehind(run: Run): Promise<string[]> {
+  const replicas = await lookAt(run, 'listed');
+  // A new machine that is ready, and has answered on its admin port, serves the new root. One is enough, since the
+  // others join later.
+  const isInForce = replicas.some((one) => answersOnAdminPort(one) && one.isReady);
+  return isInForce ? [] : replicas.map(({ name }) => name);
 }

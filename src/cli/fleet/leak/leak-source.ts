@@ -9,7 +9,8 @@ import { trustedRoots } from '../../shared/fleet-folder/roots.js';
 import { restoreAdvice } from '../judge/machines.js';
 import { lookAt } from '../state/look.js';
 import { describeMachine } from '../machines/machines.js';
-import { addToPolicyOnce, deploymentAdvice } from '../machines/new-machines.js';
+import { addToPolicyOnce } from '../machines/allowance.js';
+import { deploymentAdvice } from '../machines/new-machines.js';
 import { isInFleetFile, lacksKeys, type NotServing, serves } from '../state/replicas.js';
 import { refused, type Run } from '../run.js';
 
@@ -34,7 +35,7 @@ export async function demandOldMachine(run: Run, leak: Leak): Promise<void> {
     await describeStandIn(run, leak);
     return demandOldMachine(run, leak);
   }
-  await addToPolicyOnce(run, target);
+  await addToPolicyOnce(run, [target]);
   throw askForRestore(run.fleet, target);
 }
 

@@ -10,7 +10,6 @@ import { hasAllowedUnder, type PastApp, pastOfApp, readPast, versionsEverOf } fr
 import { knownAppEpochs, noteLogsAfterLeak } from '../state/app-epochs.js';
 import {
   type App,
-  appEpochOnChain,
   appStatesOf,
   confirmAppEpoch,
   demandAppInPolicy,
@@ -28,7 +27,9 @@ import { logFolder } from '../../shared/fleet-folder/paths.js';
 import { recordsOf, saveAppLeak, saveUncheckedLeak } from '../../shared/fleet-folder/records.js';
 import { type AppPast, type AppState, hasLeakRecord, whyMayHaveLeaked } from './leak-number.js';
 import { noteIncompleteLogs } from './open-leak.js';
-import { changePolicy, isOnChain, policyOf } from '../policy/policy-steps.js';
+import { isOnChain } from '../policy/by-hand.js';
+import { changePolicy } from '../policy/change-policy.js';
+import { policyOf } from '../policy/store-contents.js';
 import { refused, type Run, warn } from '../run.js';
 import { saveAllLogs, savedVersions, warnOfMissingRecords } from '../logs/saved-logs.js';
 
@@ -230,16 +231,10 @@ function noteLeakStepsEnded({ run, appId }: App): Promise<void> {
  */
 function recordLeak(app: App, past: Past, to: number): Promise<void> {
   const { run, appId } = app;
-  return changePolicy(run, {
-    code: 'MARK_APP_LEAK',
-    subject: appId,
-    order: `record the leak, block every version so far, and set the app epoch of ${appId} to ${to}`,
-    onChain: appEpochOnChain(appId, to),
-    edit: (policy) => markLeaked(policy, appId, to, past.served),
-    behind: async () => {
-      const isDone = (state: AppState): boolean => state.epoch === to && hasLeakRecord(state, to);
-      return (await appStatesOf(app)).filter((state) => !isDone(state)).map(({ name }) => name);
-    },
+  const edits = [{ kind: 'mark-app-leak', appId, epoch: to, served: past.served }] as const;
+  return changePolicy(run, { code: 'MARK_APP_LEAK', subject: appId, edits }, async () => {
+    const isDone = (state: AppState): boolean => state.epoch === to && hasLeakRecord(state, to);
+    return (await appStatesOf(app)).filter((state) => !isDone(state)).map(({ name }) => name);
   });
 }
 

@@ -1,12 +1,10 @@
 // The steps after the leak of a root. The thief can pose as every KMS under the leaked root, so new machines replace
 // all old ones. leak.json names the old machines until they are retired. docs/design/fleet.md explains the order of
 // these steps.
-import { revokeLeakedVersions } from '../../policy/changes.js';
 import { readPast, versionsBeforeRoot } from '../../policy/past.js';
 import { ensureBackup } from '../backup/backup.js';
 import { demandWorkingFleet, whatWasNotChecked, wholeFleet, wholeFleetIn } from '../state/demand.js';
 import { about, finding, PersonMustAct, POLICY, stoppedAt } from '../finding.js';
-import type { FleetFile } from '../../shared/fleet-file/fleet-file.js';
 import { readMachines } from '../folder/machines.js';
 import {
   addVersionsToLeak,
@@ -42,15 +40,10 @@ import { outdatedMachines } from '../machines/machines.js';
 import { demandDeployed, describeAndList } from '../machines/new-machines.js';
 import { AFTER_LEAK } from './open-leak.js';
 import { observe, withDetails } from '../state/picture.js';
-import {
-  allowedComposeHashes,
-  allowedKmsMeasurements,
-  allowedVersions,
-  changePolicy,
-  demandReadablePart,
-  policyOf,
-  policyCopy,
-} from '../policy/policy-steps.js';
+import { kmsCommand } from '../policy/by-hand.js';
+import { changePolicy, readPolicy } from '../policy/change-policy.js';
+import { measurementsIn } from '../policy/policy.js';
+import { allowedComposeHashes, allowedVersions, demandReadablePart, policyCopy } from '../policy/store-contents.js';
 import { isInFleetFile, listedNamesByMeasurement, type Replica, serves } from '../state/replicas.js';
 import { refused, type Run } from '../run.js';
 import { writeTokenKeys } from '../rotation/token-keys.js';
@@ -90,7 +83,7 @@ export async function revokeAfterLeak(run: Run): Promise<readonly string[]> {
     throw refused(
       'nothing was revoked.',
       UNREAD_POLICY,
-      'Revoke the old KMSs as soon as `dstack fleet rotate --leaked --activate` asks for that, and no earlier. Revoke the versions only when all data is copied out of the old guests.',
+      'Revoke the versions only when all data is copied out of the old guests.',
     );
   const { leak } = recordsOf(run.fleet);
   if (leak === null && (await servesRootAfterLeak(run))) {
@@ -116,9 +109,7 @@ async function revokeVersions(run: Run, versions: readonly string[]): Promise<vo
   return changePolicy(run, {
     code: 'REVOKE_VERSIONS',
     subject: '',
-    order: 'revoke every version that had the leaked keys',
-    onChain: [],
-    edit: (policy) => revokeLeakedVersions(policy, all),
+    edits: [{ kind: 'revoke-versions', versions: all }],
   });
 }
 
@@ -163,7 +154,7 @@ async function recordLeak(run: Run): Promise<Leak> {
       'Otherwise adopt the fleet first, with `dstack fleet apply`.',
       'For that, the fleet file must list the old replicas, and not the new ones yet. See "Adopt a fleet" in docs/guides/run-a-kms.md.',
     );
-  await demandPolicyAt(fleet, leakedEpoch);
+  await demandPolicyAt(run, leakedEpoch);
   demandCurrentFolder(oldMachines);
   say(`Recording that the roots up to epoch ${leakedEpoch} have leaked.`);
   say(SEAL_NOTHING);
@@ -180,12 +171,12 @@ async function recordLeak(run: Run): Promise<Leak> {
 }
 
 /** Checks that the current root of the policy is the newest one that a replica was seen to serve. */
-async function demandPolicyAt(fleet: FleetFile, servedEpoch: number): Promise<void> {
+async function demandPolicyAt(run: Run, servedEpoch: number): Promise<void> {
+  const { fleet } = run;
   const heading = 'the leak is not recorded yet: the policy has a mistake. Correct it, and repeat this command:';
   await demandReadablePart(fleet, 'general', heading);
-  const general = (await policyOf(fleet))?.general;
-  if (!general) return;
-  const current = general.currentRootEpoch;
+  const current = (await readPolicy(run))?.roots?.current;
+  if (current === undefined) return;
   if (current > servedEpoch)
     throw refused(
       `the leak is not recorded yet: the policy names root epoch ${current} as the current one, but no replica was seen to serve it. Put that policy in force, wait until an old replica serves root epoch ${current}, and repeat this command.`,
@@ -234,7 +225,7 @@ async function prepareRoot(run: Run, leak: Leak): Promise<{ root: Root; isActive
   await describeAndList(run, fleet.replicas, rootEpoch);
   const picture = await observe(run);
   await demandDeployed(run, picture);
-  const isActive = await isActivated(fleet, rootEpoch);
+  const isActive = await isActivated(run, rootEpoch);
   if (isActive && !picture.replicas.some(serves)) throw reportLostRoot(fleet, rootEpoch);
   // Until the new root exists, every version so far pins the leaked one. A version that is allowed later may pin either.
   if (!isMade) {
@@ -248,9 +239,9 @@ async function prepareRoot(run: Run, leak: Leak): Promise<{ root: Root; isActive
 /**
  * True if a replica has been seen to serve this root epoch or a later one, or if the policy has it as its current one.
  */
-async function isActivated(fleet: FleetFile, epoch: number): Promise<boolean> {
-  if (newestServed(fleet) >= epoch) return true;
-  return (await policyOf(fleet))?.general?.currentRootEpoch === epoch;
+async function isActivated(run: Run, epoch: number): Promise<boolean> {
+  if (newestServed(run.fleet) >= epoch) return true;
+  return (await readPolicy(run))?.roots?.current === epoch;
 }
 
 /**
@@ -275,7 +266,7 @@ async function activateAndBackUp(run: Run, epoch: number, root: Root, isActive: 
 async function finishLeakSteps(run: Run, { rootEpoch, versions }: Leak): Promise<readonly string[]> {
   const { fleet } = run;
   const picture = await withDetails(await demandWorkingFleet(run));
-  await demandOnlyNewKmss(fleet);
+  await demandOnlyNewKmss(run);
   const replicas = wholeFleetIn(picture);
   const tokenKeys = await writeTokenKeys(run, replicas[0]);
   const summary = [...newRootSummaryLines(fleet, rootEpoch, replicas, tokenKeys), ...whatWasNotChecked(picture)];
@@ -301,10 +292,11 @@ function demandOwnRevocations({ fleet, withoutPolicy = false }: Run, done: reado
   throw new PersonMustAct(finding('NOTE', '', done), finding('POLICY_NOT_CHECKED', POLICY, [UNREAD_POLICY, step]));
 }
 
-async function demandOnlyNewKmss(fleet: FleetFile): Promise<void> {
-  const others = (await allowedKmsMeasurements(fleet)).filter((one) => !listedNamesByMeasurement(fleet).has(one));
+async function demandOnlyNewKmss(run: Run): Promise<void> {
+  const { fleet } = run;
+  const others = measurementsIn(await readPolicy(run, true)).filter((one) => !listedNamesByMeasurement(fleet).has(one));
   if (others.length > 0)
     throw refused(
-      `the policy allows KMSs that are not in ${fleet.path}: remove them with \`dstack policy revoke-kms --measurement ${others.join(' --measurement ')} ${policyOptions(fleet)}\`. Repeat this command when that edit is in force.`,
+      `the policy allows KMSs that are not in ${fleet.path}: remove them with \`${kmsCommand(fleet, 'revoke', others)}\`. Repeat this command when that edit is in force.`,
     );
 }

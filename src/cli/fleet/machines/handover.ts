@@ -16,7 +16,7 @@ import { judge } from '../judge/judge.js';
 import { replicasShowingPolicy } from '../judge/policy.js';
 import { SLOW_CALL_MS } from '../state/main-port.js';
 import { observe } from '../state/picture.js';
-import { allowKmsStep, askForPolicyChange } from '../policy/policy-steps.js';
+import { askForPolicyChange } from '../policy/change-policy.js';
 import {
   type Administered,
   answersOnAdminPort,
@@ -28,6 +28,7 @@ import {
   serves,
   type Serving,
 } from '../state/replicas.js';
+import { allowance } from './allowance.js';
 import type { Run } from '../run.js';
 import { noteSetup } from '../logs/saved-logs.js';
 import { rootOf } from '../state/trusted-roots.js';
@@ -112,7 +113,7 @@ async function explainMissingKeys(
   if (saysDeviceNotListed(cause)) return stoppedAt('STEP_FAILED', machine.name, cause);
   if (await isPolicyInForce(run))
     return stoppedAt('STEP_FAILED', machine.name, [cause, adviceIfPolicyAllows(run, source)]);
-  const step = await askForPolicyChange(run, allowKmsStep(machine));
+  const step = await askForPolicyChange(run, allowance(run.fleet, [machine]));
   return new Stopped('REFUSED', [step], cause, 'The policy must be reachable, and must allow this machine.');
 }
 

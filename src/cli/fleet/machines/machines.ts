@@ -189,8 +189,8 @@ export function inputsOf(
     const path = namedPath(directory, file);
     return namedFileExists(path) ? hex(sha256(readCopied(path))) : 'missing';
   };
-  // The size of the disk is not measured, and a host can enlarge it.
-  const { disk: _size, token_generation: generation = 1, ...measured } = shape;
+  // The size of the disk is not measured, and a host can enlarge it. Nor is the host's device.
+  const { disk: _size, device: _device, token_generation: generation = 1, ...measured } = shape;
   // `token_generation` is left out while it is 1. Older records lack that key, and must still compare as equal.
   const machine = {
     ...measured,

@@ -1,24 +1,23 @@
 // Prepares new machines for their deployment. To describe a machine is to write its files and compute its measurement.
 // An adopted machine was made by hand, and is never described.
-import type { PolicyDocument } from '../../policy/document.js';
-import { loadPolicy } from '../../policy/edit.js';
 import { tokenForMachine } from './admin-tokens.js';
 import { about, type Finding, finding, PersonMustAct, Stopped } from '../finding.js';
-import { type FleetFile, hasDatabase, type ReplicaEntry } from '../../shared/fleet-file/fleet-file.js';
+import { type FleetFile, type ReplicaEntry } from '../../shared/fleet-file/fleet-file.js';
 import { VMM_CPU_TYPE } from '../../shared/fleet-file/fleet-schema.js';
-import { hasMark, type Machine, readMachines, readVm, saveVm, setMark, vmFile } from '../folder/machines.js';
+import { hasMark, type Machine, readMachines, readVm, saveVm, vmFile } from '../folder/machines.js';
 import { discardToken, recordsOf } from '../../shared/fleet-folder/records.js';
 import { newestServed, trustedRoots } from '../../shared/fleet-folder/roots.js';
 import { judge } from '../judge/judge.js';
 import { fileDifferences } from '../judge/policy.js';
 import { diskSize } from './machine-files.js';
-import { describeMachine, measurementsOf, outdatedMachines, unpinnedProviderWarning } from './machines.js';
+import { describeMachine, outdatedMachines, unpinnedProviderWarning } from './machines.js';
 import { demandNewImage } from './replacement.js';
 import { isReplacingRoot } from '../leak/open-leak.js';
-import { allowKmsStep, changePolicy, instructions, policyOf } from '../policy/policy-steps.js';
+import { instructions, isOnChain } from '../policy/by-hand.js';
+import { readPolicy } from '../policy/change-policy.js';
 import { observe, type Picture } from '../state/picture.js';
-import { demandPlatformAllowed, firstKmsPlatforms } from './platforms.js';
-import { policyOptions } from '../../shared/fleet-file/policy-places.js';
+import { addToPolicyOnce, allowance } from './allowance.js';
+import { lookAt } from '../state/look.js';
 import type { NotServing } from '../state/replicas.js';
 import { pollUntil, refused, type Run } from '../run.js';
 
@@ -28,13 +27,29 @@ import { pollUntil, refused, type Run } from '../run.js';
  */
 export async function describeAndList(run: Run, entries: readonly ReplicaEntry[], epochAfterLeak = 0): Promise<void> {
   const { fleet, without } = run;
-  await demandCurrentRootVerified(fleet);
+  await demandCurrentRootVerified(run);
   const batch: Batch = { epochAfterLeak, outdated: outdatedMachines(fleet), givenTokens: new Set() };
+  const described: Machine[] = [];
   for (const entry of entries.filter(({ name, isAdopted }) => !isAdopted && !without.includes(name))) {
     const existing = readMachines(fleet).find(({ name }) => name === entry.name);
     const machine = existing ?? (await describeNewMachine(run, entry, batch));
-    if (!machine.isAdopted) await addToPolicyOnce(run, machine);
+    if (!machine.isAdopted) described.push(machine);
+    // A store takes each machine at once, since the next one shares its admin token only if the policy allows it.
+    if (!machine.isAdopted && !isOnChain(fleet)) await addToPolicyOnce(run, [machine]);
     await writeDiskSize(run, machine, diskSize(entry));
+  }
+  if (isOnChain(fleet)) await addToContract(run, described);
+}
+
+/** The new machines can be deployed while their change waits, and then show their device ids. */
+async function addToContract(run: Run, machines: readonly Machine[]): Promise<void> {
+  try {
+    await addToPolicyOnce(run, machines);
+  } catch (error) {
+    if (!(error instanceof PersonMustAct)) throw error;
+    const unlisted = (await lookAt(run, 'listed')).filter((one) => !one.isAdopted && !hasMark(one, 'listed'));
+    const steps = unlisted.flatMap((one) => (one.state === 'down' ? deploymentAdvice(run.fleet, one) : []));
+    throw new PersonMustAct(...error.findings, ...steps, finding('NOTE', '', 'Then repeat this command.'));
   }
 }
 
@@ -52,16 +67,17 @@ interface Batch {
  * would add the machines to the policy again that were retired after a leak.
  * @throws CommandError REFUSED
  */
-async function demandCurrentRootVerified(fleet: FleetFile): Promise<void> {
+async function demandCurrentRootVerified(run: Run): Promise<void> {
+  const { fleet } = run;
   const verified = trustedRoots(fleet);
   // Only `apply` adopts a root, and it refuses while a leaked root is being replaced.
   const orAdopt = isReplacingRoot(recordsOf(fleet).leak)
     ? ''
     : `, or name that root's verified certificate in root_ca in ${fleet.path}`;
-  const general = (await policyOf(fleet))?.general;
-  if (!general || general.rootEpochs.length === 0) return;
-  const epoch = general.currentRootEpoch;
-  if (general.rootEpochs[epoch]?.k256Pubkey !== verified[epoch]?.k256_pubkey)
+  const roots = (await readPolicy(run))?.roots;
+  if (!roots || roots.keys.length === 0) return;
+  const epoch = roots.current;
+  if (roots.keys[epoch] !== verified[epoch]?.k256_pubkey)
     throw refused(
       `root epoch ${epoch} of the policy was not verified here: use the newest copy of this folder${orAdopt}`,
     );
@@ -140,61 +156,6 @@ async function writeDiskSize({ say }: Run, machine: Machine, gigabytes: number):
 }
 
 /**
- * Adds a machine to the policy, and records that in its file `listed`. A later call only checks that the policy still
- * allows the machine. If it has left the policy, it may have been revoked, so only a person may put it back.
- */
-export async function addToPolicyOnce(run: Run, machine: Machine): Promise<void> {
-  if (hasMark(machine, 'listed')) return demandStillAllowed(run.fleet, machine);
-  await addToPolicy(run, machine);
-  await setMark(machine, 'listed');
-}
-
-/**
- * Checks that every policy still has all measurements of a machine that the commands have added to it earlier.
- * @throws CommandError REFUSED
- */
-async function demandStillAllowed(fleet: FleetFile, machine: Machine): Promise<void> {
-  const measurements = measurementsOf(machine);
-  const kms = (await policyOf(fleet))?.kms;
-  if (kms && measurements.some((one) => !kms.mrAggregated.includes(one)))
-    throw refused(
-      `the policy no longer allows ${machine.name}. If it was revoked, remove it from ${fleet.path}, or add --without ${machine.name} if that file no longer lists it. If it was retired, this folder is an old copy: use the newest.`,
-      `If the policy is an old copy, put the newest back, or run \`dstack policy allow-kms --measurement ${measurements.join(' --measurement ')} ${policyOptions(fleet)}\`.`,
-    );
-}
-
-/** Adds a machine to the policy. With its first machine, a new policy also gets a revision and the KMSs' platforms. */
-async function addToPolicy(run: Run, machine: Machine): Promise<void> {
-  const { fleet, say } = run;
-  await demandPlatformAllowed(fleet, machine);
-  const step = allowKmsStep(machine);
-  const edit = (policy: PolicyDocument): void => {
-    const platforms = firstKmsPlatforms(fleet, machine, policy);
-    if (needsFirstRevision(machine, policy)) policy.set(['revision'], 1);
-    step.edit(policy);
-    if (platforms !== null) policy.set(['kms', 'platforms'], platforms);
-  };
-  // The policy is read before the edit, to tell the operator afterwards what the edit has added besides the machine.
-  const before = fleet.policy === null ? undefined : await loadPolicy(fleet.policy);
-  const addedPlatforms = before === undefined ? null : firstKmsPlatforms(fleet, machine, before);
-  await changePolicy(run, { ...step, edit });
-  if (before !== undefined && needsFirstRevision(machine, before))
-    say(
-      `Note: the policy now has a revision. After each edit by hand, run \`dstack policy renumber ${policyOptions(fleet)}\`.`,
-    );
-  if (addedPlatforms !== null && !hasDatabase(fleet))
-    say(`Note: the policy now allows KMSs only on ${addedPlatforms.join(', ')}.`);
-}
-
-/**
- * True if the policy should get revision 1 with this machine. That is so if the machine is the fleet's first, which
- * pins no root, and the policy has neither a revision nor an entry `kms` yet.
- */
-function needsFirstRevision({ expectedRoot }: Machine, policy: PolicyDocument): boolean {
-  return expectedRoot === null && policy.number === 0 && policy.get(['kms']) === undefined;
-}
-
-/**
  * Checks that each of these replicas answers as the right machine, with or without keys.
  * @throws PersonMustAct while a machine is down; Stopped while one is unusable, or two entries are one machine
  */
@@ -219,7 +180,8 @@ export function deploymentAdvice(fleet: FleetFile, machine: NotServing): Finding
   if (machine.isAdopted) return [finding('DOWN', name, `Start ${name} (${why}).`)];
   // If the commands cannot read the policy, they do not know whether it allows the machine yet.
   const unlessRevoked = `If you have revoked ${name} on purpose, skip the steps for it. Take it out of the fleet file, or add --without ${name} if that file no longer lists it.`;
-  const lines = fleet.policy === null ? [unlessRevoked, ...instructions(fleet, allowKmsStep(machine))] : [];
+  const lines =
+    fleet.policy === null && !isOnChain(fleet) ? [unlessRevoked, instructions(allowance(fleet, [machine]))] : [];
   lines.push(`Deploy ${name} from ${vmFile(machine)}, or start it if it exists. Nothing answers at ${url}.`);
   const changedKeys = outdatedMachines(fleet).get(name) ?? [];
   if (changedKeys.length > 0)

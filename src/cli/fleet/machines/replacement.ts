@@ -14,7 +14,7 @@ import { finding, Stopped } from '../finding.js';
 import { logFolders } from '../folder/logs.js';
 import { type Machine, readMachines } from '../folder/machines.js';
 import { trySaveLogOf } from '../logs/saved-logs.js';
-import { policyOf } from '../policy/policy-steps.js';
+import { policyOf } from '../policy/store-contents.js';
 import { refused, type Run, warn } from '../run.js';
 import { observe } from '../state/picture.js';
 import { answersOnAdminPort, isInFleetFile } from '../state/replicas.js';

@@ -1,5 +1,4 @@
 // Retires the machines that fleet.toml no longer lists.
-import { revokeKms } from '../../policy/changes.js';
 import { about, type Finding, finding, PersonMustAct, Stopped } from '../finding.js';
 import type { FleetFile } from '../../shared/fleet-file/fleet-file.js';
 import { type Machine, noteUnfetchedLog, readMachines, retireMachine } from '../folder/machines.js';
@@ -8,7 +7,9 @@ import { holdsRootEpoch, requiredRootEpoch } from '../judge/roots.js';
 import { look } from '../state/look.js';
 import { measurementsOf } from './machines.js';
 import { observe, type Picture } from '../state/picture.js';
-import { changePolicy, instructions, measurementsInWords, type PolicyStep } from '../policy/policy-steps.js';
+import { instructions } from '../policy/by-hand.js';
+import { changePolicy, readPolicy } from '../policy/change-policy.js';
+import type { Change } from '../policy/change.js';
 import { answersOnAdminPort, isInFleetFile, lacksKeys, type Replica, serves, type Serving } from '../state/replicas.js';
 import { pollUntil, type Run } from '../run.js';
 import { noteSavedLog, noteUnsavedLog, saveLogOf } from '../logs/saved-logs.js';
@@ -41,17 +42,16 @@ async function retire(run: Run, machine: Machine): Promise<void> {
   if (measurements.length === 0)
     say(`${name} has no measurement of its own that could be removed from the policy, so it serves until you stop it.`);
   else {
-    const removal = removalStep(name, measurements);
+    const removal: Change = { code: 'REMOVE_KMS', subject: name, edits: [{ kind: 'remove-kms', name, measurements }] };
     const replicasBehind = async (): Promise<string[]> =>
       replica !== null && (await isStillAllowed(fleet, machine)) ? [name] : [];
-    await changePolicy(run, { ...removal, behind: replicasBehind });
+    await changePolicy(run, removal, replicasBehind);
     // The log is saved again. The policy now refuses the machine, so it releases nothing more, and this copy is
     // complete.
     await saveLastLog(run, machine, replica);
-    // Without a policy file, the commands cannot make the removal, and a machine that does not serve cannot show
-    // whether somebody has made it. So the operator is told how.
-    if (fleet.policy === null && replica?.state !== 'serving')
-      for (const line of instructions(fleet, removal)) say(line);
+    // In a policy that they cannot read, the commands cannot make the removal, and a machine that does not serve cannot
+    // show whether somebody has made it. So the operator is told how.
+    if (replica?.state !== 'serving' && (await readPolicy(run)) === null) say(instructions(removal));
   }
   // An entry that was renamed, or that led to another replica, shares its machine with an entry that stays.
   const unlessShared =
@@ -113,16 +113,6 @@ function unsharedMeasurements(fleet: FleetFile, { replicas }: Picture, machine: 
   const others = [...readMachines(fleet).filter(({ name }) => name !== machine.name), ...replicas];
   const ofOthers = others.flatMap(measurementsOf);
   return measurementsOf(machine).filter((one) => !ofOthers.includes(one));
-}
-
-function removalStep(name: string, measurements: readonly string[]): PolicyStep {
-  return {
-    code: 'REMOVE_KMS',
-    subject: name,
-    order: `remove the KMS ${name}, with ${measurementsInWords(measurements)}`,
-    onChain: [`revoke --mr-aggregated ${measurements.join(' --mr-aggregated ')}`],
-    edit: (policy) => measurements.forEach((one) => revokeKms(policy, one)),
-  };
 }
 
 /**

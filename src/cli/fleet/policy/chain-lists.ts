@@ -1,11 +1,11 @@
 // A policy contract has lists of allowed OS images, KMS measurements and KMS devices for each root epoch. A new root
 // epoch begins with empty lists, so the entries that are in use must be carried over to it.
 import { Onboard } from '../../../../gen/dstack/kms/v1/onboard_pb.js';
-import { Chain } from '../../../kms/policy/chain/chain.js';
 import type { Hex } from '../../../kms/policy/chain/abi.js';
 import { hex } from '../../../lib/encoding/hex.js';
 import { messageChain } from '../../../lib/errors/base.js';
-import { atNewestBlock } from '../../chain/newest-view.js';
+import type { List } from '../../chain/known-calls.js';
+import { withPlan } from '../../chain/newest-plan.js';
 import { listedIn } from '../../chain/rows.js';
 import { callOnboard } from '../../kms/onboard-client.js';
 import { readMachines } from '../folder/machines.js';
@@ -15,31 +15,22 @@ import { measurementsOf } from '../machines/machines.js';
 import { type Administered, answersOnAdminPort, isInFleetFile, onboardUrl, serves } from '../state/replicas.js';
 import type { Run } from '../run.js';
 import { deviceAndImageOf } from '../state/device-and-image.js';
-import { usingChain } from '../../chain/plan.js';
-
-export interface NextLists {
-  /** Options of `dstack chain register` for every entry that the epoch needs. */
-  readonly options: string;
-  /** True if the epoch has all those entries already. */
-  readonly isComplete: boolean;
-}
+import type { Edit } from './change.js';
 
 /**
- * Finds the entries that this root epoch needs, and whether it has them yet. They are those that the replicas and
+ * Returns the edit that gives this root epoch the entries that it needs. They are those that the replicas and
  * applications use, and that the previous epoch still lists. So a machine's claim or an old audit record cannot get
  * anything new allowed. A policy that is not on a chain needs none.
  */
-export async function listsOf(run: Run, epoch: number): Promise<NextLists> {
+export async function listsOf(run: Run, epoch: number): Promise<readonly Edit[]> {
   const { authApi } = run.fleet.config;
-  if (authApi.type !== 'chain') return { options: '', isComplete: true };
+  if (authApi.type !== 'chain') return [];
   const used = await entriesInUse(run);
-  return usingChain(new Chain(authApi, { environment: process.env }), (chain) =>
-    atNewestBlock(chain, async (view) => {
-      const needed = await listedIn(view, epoch - 1, used);
-      const present = await listedIn(view, epoch, used);
-      return { options: needed.join(' '), isComplete: needed.every((entry) => present.includes(entry)) };
-    }),
-  );
+  const needed = await withPlan(authApi, ({ view }) => listedIn(view, epoch - 1, used));
+  const valuesOf = (option: List['option']): string[] =>
+    needed.flatMap(({ list, value }) => (list.option === option ? [value.slice(2)] : [])).toSorted();
+  const [osImages, measurements, devices] = [valuesOf('osImage'), valuesOf('mrAggregated'), valuesOf('kmsDevice')];
+  return [{ kind: 'carry-over', epoch, osImages, measurements, devices }];
 }
 
 /**
@@ -52,7 +43,7 @@ async function entriesInUse(run: Run): Promise<Record<'osImage' | 'mrAggregated'
   const images = new Set<unknown>(machines.map(({ osImage }) => osImage));
   for (const replica of [...replicas, ...leaving].filter(answersOnAdminPort))
     for (const image of await imagesInLogOf(run, replica)) images.add(image);
-  const devices: unknown[] = [];
+  const devices: unknown[] = run.fleet.replicas.map(({ shape }) => shape.device);
   for (const evidence of replicas.filter(serves).flatMap((one) => one.evidence ?? [])) {
     const { device, osImage } = await deviceAndImageOf(run.fleet, evidence);
     devices.push(device);

@@ -13,7 +13,7 @@ import { trustedRoots } from '../../shared/fleet-folder/roots.js';
 import type { AppState } from '../leak/leak-number.js';
 import { SLOW_CALL_MS } from '../state/main-port.js';
 import type { Picture } from '../state/picture.js';
-import { demandReadablePart, policyOf } from '../policy/policy-steps.js';
+import { demandReadablePart, policyOf } from '../policy/store-contents.js';
 import type { Administered } from '../state/replicas.js';
 import { fleetForRotation } from './rotate-root.js';
 import { refused, type Run } from '../run.js';
@@ -83,14 +83,6 @@ export function refusalWithNextCommand(
 ): Stopped {
   return new Stopped(code, [finding('NEXT_COMMAND', appId, text, `dstack fleet rotate ${options}`)]);
 }
-
-/**
- * The arguments of the `dstack chain` command that moves an application to app epoch `to`. The operator fills in the
- * parts in angle brackets.
- */
-export const appEpochOnChain = (appId: string, to: number): string[] => [
-  `register --app-id ${appId} --app-epoch ${to} --activate --compose-hash <each version that is to get the new keys> <--any-device, or each --device>`,
-];
 
 /**
  * Checks the fleet after an application was moved to app epoch `to`, and returns its picture.

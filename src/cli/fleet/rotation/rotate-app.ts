@@ -1,10 +1,8 @@
 // The planned rotation of one application, which moves it to a higher app epoch.
-import { setAppEpoch } from '../../policy/changes.js';
 import { pastOfApp, readPast } from '../../policy/past.js';
 import { knownAppEpochs } from '../state/app-epochs.js';
 import {
   type App,
-  appEpochOnChain,
   appStatesOf,
   confirmAppEpoch,
   demandAppInPolicy,
@@ -16,7 +14,7 @@ import {
 import { ensureBackup } from '../backup/backup.js';
 import { demandWorkingFleet, everyReplica, whatWasNotChecked } from '../state/demand.js';
 import { stoppedAt } from '../finding.js';
-import { changePolicy } from '../policy/policy-steps.js';
+import { changePolicy } from '../policy/change-policy.js';
 import { EARLIER_KEYS } from './rotate-root.js';
 import type { Run } from '../run.js';
 
@@ -74,12 +72,8 @@ async function demandSafeToRaise(app: App): Promise<void> {
 
 function raiseAppEpoch(app: App, to: number): Promise<void> {
   const { run, appId } = app;
-  return changePolicy(run, {
-    code: 'SET_APP_EPOCH',
-    subject: appId,
-    order: `set the app epoch of ${appId} to ${to}`,
-    onChain: appEpochOnChain(appId, to),
-    edit: (policy) => setAppEpoch(policy, appId, to),
-    behind: async () => (await appStatesOf(app)).filter(({ epoch }) => epoch !== to).map(({ name }) => name),
-  });
+  const edits = [{ kind: 'set-app-epoch', appId, epoch: to }] as const;
+  return changePolicy(run, { code: 'SET_APP_EPOCH', subject: appId, edits }, async () =>
+    (await appStatesOf(app)).filter(({ epoch }) => epoch !== to).map(({ name }) => name),
+  );
 }

@@ -1,10 +1,8 @@
 // The planned rotation of the root. `dstack fleet rotate` prepares the next root, and a later call with --activate
 // makes it current. An application is stranded if it would lose its keys at that activation.
 import { Admin } from '../../../../gen/dstack/kms/v1/admin_pb.js';
-import type { PolicyParts } from '../../../kms/policy/file/policy-format.js';
-import { stayAll } from '../../policy/changes.js';
 import { ensureBackup } from '../backup/backup.js';
-import { listsOf, type NextLists } from '../policy/chain-lists.js';
+import { listsOf } from '../policy/chain-lists.js';
 import { demandWorkingFleet, everyReplica, wholeFleet, wholeFleetIn } from '../state/demand.js';
 import { about, finding, type Finding, linesOf, PersonMustAct, Stopped, stoppedAt } from '../finding.js';
 import { type FleetFile, hasDatabase } from '../../shared/fleet-file/fleet-file.js';
@@ -14,21 +12,16 @@ import { type Root, trustedRoots } from '../../shared/fleet-folder/roots.js';
 import { spreadRoots } from '../machines/handover.js';
 import { judge } from '../judge/judge.js';
 import { movedNotes } from '../judge/applications.js';
-import { allowedMeasurementsNotAmong, unknownKmsFinding, unknownMeasurements } from '../judge/policy.js';
+import { unknownMeasurements } from '../judge/policy.js';
 import { heldRoots } from '../state/look.js';
 import { SLOW_CALL_MS } from '../state/main-port.js';
 import { observe, type Picture, withDetails } from '../state/picture.js';
 import { measurementsOf } from '../machines/machines.js';
 import { policyOptions } from '../../shared/fleet-file/policy-places.js';
-import {
-  activationStep,
-  allowedKmsMeasurements,
-  changePolicy,
-  instructions,
-  isOnChain,
-  policyOf,
-  registrationStep,
-} from '../policy/policy-steps.js';
+import { changePolicy, readPolicy } from '../policy/change-policy.js';
+import { activation, type Edit, registration } from '../policy/change.js';
+import { measurementsInForce } from '../policy/policy.js';
+import { policyOf } from '../policy/store-contents.js';
 import { movedApps, noteHeld, noteStays } from './preparation.js';
 import { type Administered, hasRoomForAuditLog } from '../state/replicas.js';
 import { refused, type Run } from '../run.js';
@@ -37,6 +30,9 @@ import { isSameRoot, trustRoot } from '../state/trusted-roots.js';
 import { waitForAgents } from './wait-for-agents.js';
 
 const ACTIVATE = 'dstack fleet rotate --activate';
+
+const NO_STAYS =
+  'A contract cannot let an application stay on its root. Have the activation sent only if you accept that: see "Without a stay" in docs/guides/rotating-keys.md.';
 
 /** Said before a planned rotation of the root or of an application. */
 export const EARLIER_KEYS =
@@ -52,7 +48,7 @@ export async function rotateRoot(run: Run, activate: boolean): Promise<readonly 
   const { fleet } = run;
   run.say(EARLIER_KEYS);
   const replicas = await fleetForRotation(run);
-  const current = await currentRootEpoch(fleet, replicas);
+  const current = await currentRootEpoch(run, replicas);
   const next = current + 1;
   const isPrepared =
     replicas.some((one) => stateOfRoot(one, next) === 'registered') || trustedRoots(fleet).length > next;
@@ -60,12 +56,17 @@ export async function rotateRoot(run: Run, activate: boolean): Promise<readonly 
   if (!isPrepared) await demandWorkingFleet(run);
 
   const prepared = await prepareRoot(run, replicas, next);
-  if (prepared.stranded.length > 0) throw reportStranded(fleet, prepared, activate);
+  // Where nothing can stay, no edit would end these findings. The signers decide then, and get them with the change.
+  const isSignersChoice = (await readPolicy(run))?.canStay === false;
+  if (prepared.stranded.length > 0 && !isSignersChoice) throw reportStranded(fleet, prepared, activate);
+  const risks = prepared.stranded.length === 0 ? [] : [...prepared.stranded, finding('NOTE', '', NO_STAYS)];
   for (const line of linesOf(movedNotes(prepared.picture, activate))) run.say(line);
-  if (!activate) throw askForActivation(prepared);
+  if (!activate) throw new PersonMustAct(...risks, askForActivation(prepared));
   if (prepared.tokenKeys !== null) await assertPublished(prepared.tokenKeys);
   await waitForAgents(run, wholeFleetIn(prepared.picture), prepared.heldSince);
-  return activateEpoch(run, next, prepared.chainEntries);
+  return activateEpoch(run, next).catch((error: unknown) => {
+    throw error instanceof PersonMustAct ? new PersonMustAct(...risks, ...error.findings) : error;
+  });
 }
 
 /**
@@ -84,10 +85,7 @@ export async function fleetForRotation(run: Run): Promise<readonly Administered[
   const [firstRoot] = trustedRoots(fleet);
   const isUnregistered = (one: Administered): boolean => one.rootEpoch === 0 && stateOfRoot(one, 0) === 'unregistered';
   if (firstRoot === undefined || !replicas.some(isUnregistered)) return replicas;
-  await changePolicy(run, {
-    ...registrationStep(fleet, 0, firstRoot),
-    behind: () => namesOfReplicasWhere(run, isUnregistered),
-  });
+  await changePolicy(run, registration(0, firstRoot), () => namesOfReplicasWhere(run, isUnregistered));
   return wholeFleet(run);
 }
 
@@ -100,8 +98,8 @@ async function namesOfReplicasWhere(run: Run, matches: (replica: Administered) =
  * The highest root epoch that the policy or a replica has as its current one. The policy counts too, since a killed
  * command may have made an edit that no replica follows yet.
  */
-async function currentRootEpoch(fleet: FleetFile, replicas: readonly Administered[]): Promise<number> {
-  const inPolicy = (await policyOf(fleet))?.general?.currentRootEpoch ?? 0;
+async function currentRootEpoch(run: Run, replicas: readonly Administered[]): Promise<number> {
+  const inPolicy = (await readPolicy(run))?.roots?.current ?? 0;
   const followed = replicas.map(({ port }) => port.roots.findIndex(({ state }) => state === 'current'));
   const served = replicas.map(({ rootEpoch }) => rootEpoch);
   return Math.max(inPolicy, ...followed, ...served);
@@ -119,8 +117,6 @@ interface PreparedRoot {
   readonly picture: Picture;
   /** Since when every replica has published its CA, in milliseconds by their clock. */
   readonly heldSince: number;
-  /** The options of `dstack chain register` for that epoch; "" unless the policy is on a chain. */
-  readonly chainEntries: string;
   readonly backupAdvice: string;
   readonly tokenKeys: TokenKeys | null;
   /** The findings about applications that would or may lose their keys at the activation. */
@@ -144,7 +140,7 @@ async function prepareRoot(run: Run, replicas: readonly Administered[], epoch: n
   const stranded = judge(picture).filter(
     ({ code }) => code === 'APPLICATIONS_STRANDED' || code === 'APPLICATIONS_UNKNOWN',
   );
-  return { epoch, picture, heldSince, chainEntries: lists.options, backupAdvice, tokenKeys, stranded };
+  return { epoch, picture, heldSince, backupAdvice, tokenKeys, stranded };
 }
 
 /** Returns the root for this epoch, verified: one that a replica holds already, or else a new one. */
@@ -156,7 +152,7 @@ async function nextRoot(run: Run, replicas: readonly Administered[], epoch: numb
       `root epoch ${epoch} follows a leak, and a planned rotation would keep applications on the leaked root. Follow docs/guides/after-a-leak.md instead`,
     );
   const existing = existingRoot(fleet, replicas, epoch);
-  const measurements = await measurementsOfMakers(fleet, replicas);
+  const measurements = await measurementsOfMakers(run, replicas);
   if (existing === undefined && measurements.length === 0)
     throw stoppedAt('TOO_FEW_REPLICAS', '', [
       'no new root was made, since this command knows no KMS measurement with which to verify one. The measurements of adopted replicas are known only from a policy file.',
@@ -182,13 +178,13 @@ function existingRoot(fleet: FleetFile, replicas: readonly Administered[], epoch
 }
 
 /** The measurements of the machines that may make a new root. The root's evidence must show one of them. */
-async function measurementsOfMakers(fleet: FleetFile, replicas: readonly Administered[]): Promise<string[]> {
-  const described = readMachines(fleet).filter(({ isAdopted }) => !isAdopted);
+async function measurementsOfMakers(run: Run, replicas: readonly Administered[]): Promise<string[]> {
+  const described = readMachines(run.fleet).filter(({ isAdopted }) => !isAdopted);
   const computed = described.flatMap(measurementsOf);
   if (!replicas.some(({ isAdopted }) => isAdopted)) return computed;
   // An adopted machine was made by hand, and the commands have no verified measurement of it. The policy has the one
   // that the operator has computed.
-  return [...computed, ...(await allowedKmsMeasurements(fleet))];
+  return [...computed, ...measurementsInForce(await readPolicy(run, true))];
 }
 
 /**
@@ -205,27 +201,15 @@ async function createRoot({ say }: Run, replicas: readonly Administered[], epoch
 
 /**
  * Registers the root in the policy, and gives every application a stay, so that each keeps its keys when the root is
- * activated. One that was moved after an earlier call gets no stay again. On a chain, the operator is asked to carry the
- * entries that are in use over to the new epoch instead.
+ * activated. One that was moved after an earlier call gets no stay again. A chain has no stays, and gets the
+ * entries that are in use in its new epoch instead.
  */
-async function registerWithStays(run: Run, epoch: number, root: Root, lists: NextLists): Promise<void> {
+async function registerWithStays(run: Run, epoch: number, root: Root, lists: readonly Edit[]): Promise<void> {
   const moved = await movedApps(run.fleet, await policyOf(run.fleet), epoch, root);
-  const registration = registrationStep(run.fleet, epoch, root, lists.options);
-  const keepKeys = isOnChain(run.fleet)
-    ? `carry over to root epoch ${epoch} the OS images, KMSs and KMS devices that are in use`
-    : 'let every application stay on its root';
-  return changePolicy(run, {
-    ...registration,
-    order: `${registration.order}, and ${keepKeys}`,
-    edit(policy) {
-      registration.edit(policy);
-      stayAll(policy, moved);
-    },
-    async behind() {
-      const replicas = await wholeFleet(run);
-      const isInForce = lists.isComplete && replicas.some((one) => stateOfRoot(one, epoch) === 'registered');
-      return isInForce ? [] : replicas.map(({ name }) => name);
-    },
+  const stays: Edit[] = (await readPolicy(run))?.canStay ? [{ kind: 'stay-all', except: moved }] : [];
+  return changePolicy(run, registration(epoch, root, ...lists, ...stays), async () => {
+    const replicas = await wholeFleet(run);
+    return replicas.some((one) => stateOfRoot(one, epoch) === 'registered') ? [] : replicas.map(({ name }) => name);
   }).finally(async () => {
     if (!hasDatabase(run.fleet)) await noteStays(run.fleet, await policyOf(run.fleet), root);
   });
@@ -240,10 +224,10 @@ export function reportStranded(
   prepared: Omit<PreparedRoot, 'heldSince'>,
   activate: boolean,
 ): PersonMustAct {
-  const { epoch, picture, stranded, backupAdvice, tokenKeys, chainEntries } = prepared;
+  const { epoch, picture, stranded, backupAdvice, tokenKeys } = prepared;
   // The command makes its checks of token keys and unknown KMSs only when it activates the root itself.
   const unknownKmss = unknownMeasurements(picture).filter((one) => !picture.otherKmss.includes(one));
-  const activation = `The command that activates it in the policy is \`dstack policy activate-root --root-epoch ${epoch} ${policyOptions(fleet)}\`.`;
+  const command = `The command that activates it in the policy is \`dstack policy activate-root --root-epoch ${epoch} ${policyOptions(fleet)}\`.`;
   const override = [
     backupAdvice,
     ...publishingAdvice(tokenKeys),
@@ -253,8 +237,7 @@ export function reportStranded(
     ),
     `To go on all the same, activate root epoch ${epoch} in the policy yourself. Then run \`${ACTIVATE}\`.`,
     'If applications use SPIFFE identities, let two minutes pass before that activation, so that their agents know the new CA.',
-    ...(fleet.policy !== null ? [activation] : []),
-    ...(isOnChain(fleet) ? instructions(fleet, activationStep(fleet, epoch, chainEntries)) : []),
+    ...(fleet.policy === null ? [] : [command]),
   ];
   // If it is merely unknown which applications are affected, as after the loss of a log, no stay can remove the
   // finding. The override is then the only way forward, so it is reported as a step and not as a note.
@@ -271,30 +254,28 @@ function publishingAdvice(tokenKeys: TokenKeys | null): string[] {
   ];
 }
 
-function askForActivation({ epoch, picture, backupAdvice, tokenKeys }: PreparedRoot): PersonMustAct {
+function askForActivation({ epoch, picture, backupAdvice, tokenKeys }: PreparedRoot): Finding {
   const lines = [`${everyReplica(picture)} holds root epoch ${epoch}, and nothing uses it yet.`, backupAdvice];
   lines.push(...publishingAdvice(tokenKeys));
-  return new PersonMustAct(finding('NEXT_COMMAND', '', [...lines, `Then run \`${ACTIVATE}\`.`], ACTIVATE));
+  return finding('NEXT_COMMAND', '', [...lines, `Then run \`${ACTIVATE}\`.`], ACTIVATE);
 }
 
 /**
  * Makes this root epoch the policy's current one, waits until every replica serves it, and makes a backup. Returns the
  * closing sentences.
- * @param chainEntries for a policy contract, the options of `dstack chain register` that fill that epoch's lists
  */
-async function activateEpoch(run: Run, epoch: number, chainEntries = ''): Promise<readonly string[]> {
+async function activateEpoch(run: Run, epoch: number): Promise<readonly string[]> {
   const replicas = await wholeFleet(run);
   await spreadRoots(run, replicas);
-  const step = activationStep(run.fleet, epoch, chainEntries);
-  await changePolicy(run, {
-    ...step,
-    edit(policy) {
-      const { parts } = policy.review();
-      if ((parts.general?.currentRootEpoch ?? 0) < epoch) demandAllKmssKnown(run, replicas, parts);
-      step.edit(policy);
-    },
-    behind: () => namesOfReplicasWhere(run, ({ rootEpoch }) => rootEpoch !== epoch),
-  });
+  const root = trustedRoots(run.fleet)[epoch];
+  if (root === undefined)
+    throw refused(`root epoch ${epoch} was not verified here: use the newest copy of this folder`);
+  // The operator may acknowledge other KMSs with --without.
+  const machines = [...readMachines(run.fleet), ...replicas, ...readMachines(run.fleet, 'retired')];
+  const edits = [activation(epoch, root, [...machines.flatMap(measurementsOf), ...(run.otherKmss ?? [])])];
+  await changePolicy(run, { code: 'ACTIVATE_ROOT', subject: String(epoch), edits }, () =>
+    namesOfReplicasWhere(run, ({ rootEpoch }) => rootEpoch !== epoch),
+  );
   const picture = await demandWorkingFleet(run);
   const tokenKeys = await writeTokenKeys(run, wholeFleetIn(picture)[0]);
   const backupAdvice = await ensureBackup(run);
@@ -307,23 +288,4 @@ async function activateEpoch(run: Run, epoch: number, chainEntries = ''): Promis
   if (tokenKeys?.keys.some(({ state }) => state === 'retired'))
     lines.push(`Repeat this command after one token lifetime, to drop the retired key from ${tokenKeys.folder}.`);
   return lines;
-}
-
-/**
- * Stops the activation if the policy allows a KMS that the fleet's folder does not know, unless --without names its
- * measurement. The commands have not given that KMS the new root, so it would release nothing afterwards.
- */
-function demandAllKmssKnown(
-  { fleet, otherKmss = [] }: Run,
-  replicas: readonly Administered[],
-  policy: PolicyParts,
-): void {
-  const machines = [...readMachines(fleet), ...replicas, ...readMachines(fleet, 'retired')];
-  const unknown = allowedMeasurementsNotAmong(machines, policy).filter((one) => !otherKmss.includes(one));
-  if (unknown.length > 0)
-    throw new Stopped(
-      'REFUSED',
-      unknown.map((one) => unknownKmsFinding(fleet, one)),
-      'nothing was activated:',
-    );
 }

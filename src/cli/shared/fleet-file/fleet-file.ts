@@ -39,6 +39,8 @@ export interface FleetFile {
   /** The path of the policy file that is served, or the URL of the database; null if the commands cannot edit the policy. */
   readonly policy: string | null;
   readonly rootCa: string | null;
+  /** It has no final slash. */
+  readonly rootsUrl: string | null;
   /** The configuration of a described machine, without that machine's own names, admin token and root. */
   readonly config: KmsConfig;
   /** The table `[settings]`. */
@@ -88,6 +90,7 @@ export function readFleetFile(givenPath: string): FleetFile {
     directory,
     policy: resolvePolicy(directory, raw.policy),
     rootCa: raw.root_ca === undefined ? null : namedPath(directory, raw.root_ca),
+    rootsUrl: raw.roots_url ?? null,
     config,
     migration,
     unfitForNewMachines,

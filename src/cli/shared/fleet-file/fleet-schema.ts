@@ -63,6 +63,12 @@ const shape = z
      */
     disk: mebibytes,
     /**
+     * The device id of the host, which a [policy contract](docs/guides/on-chain-policy.md#with-a-fleet) must list. It is
+     * read when the machine is allowed.
+     * @default required under a contract
+     */
+    device: textValue((text) => hex(readHex(text, 32))),
+    /**
      * The host's version of QEMU.
      * @default required on TDX
      */
@@ -132,11 +138,23 @@ export const fleetSchema = z.strictObject({
   /**
    * The [live policy](docs/reference/fleet-file.md#the-policy-in-force), which the commands edit: the
    * [URL of a database](docs/guides/team-policy.md#the-url), or the very file that is served. Leave it out for a chain or
-   * a third-party policy service. The commands then print each change for you to make.
+   * a third-party policy service. The commands
+   * then write each change into a file for a contract's signers, or print it for you to make.
    */
   policy: policyKey,
   /** The verified CA certificate of a fleet that you [adopt](docs/guides/run-a-kms.md#adopt-a-fleet). */
   root_ca: pathValue.optional(),
+  /**
+   * The address at which you publish the files `roots/<n>.json`. A
+   * [policy contract](docs/guides/on-chain-policy.md#with-a-fleet) names each as the evidence of its root.
+   * @default required under a contract
+   */
+  roots_url: textValue((text) => {
+    const url = URL.parse(text);
+    if (url?.protocol !== 'https:' || url.href !== url.origin + url.pathname)
+      throw new FormatError('must be an address such as https://example.com/kms/roots, without a query or a password');
+    return url.href.replace(/\/$/, '');
+  }).optional(),
   machine: shape
     .extend({
       /** `true` in a [practice fleet](docs/reference/fleet-file.md#a-practice-fleet). A replica cannot override it. */

@@ -17,7 +17,7 @@ import {
 import { applyFleet, backupFleet, rotateFleet } from '../../../../src/cli/fleet/commands.js';
 import { fleetFileFindings } from '../../../../src/cli/fleet/judge/fleet-file.js';
 import { returnedValues } from '../../../../src/cli/fleet/machines/returned-values.js';
-import { allowKmsStep } from '../../../../src/cli/fleet/policy/policy-steps.js';
+import { allowance } from '../../../../src/cli/fleet/machines/allowance.js';
 import { trustOfFleet } from '../../../../src/cli/shared/evidence/trust.js';
 import { type AttestedRoot, verifyRoot } from '../../../../src/cli/shared/evidence/verify-root.js';
 import { measureImage } from '../../../../src/cli/image/measure.js';
@@ -94,8 +94,7 @@ it.each([
   expect(new Set(attested).size).toBe(hosts.length);
   expect(readMachines(fleet).flatMap(measurementsOf)).toEqual(attested);
   expect(JSON.parse(read('expect.json')).mrAggregated).toEqual(attested);
-  const options = attested.map((one) => `--mr-aggregated ${one}`).join(' ');
-  expect(allowKmsStep(machine).onChain).toEqual([expect.stringContaining(`${options} --kms-device`)]);
+  expect(allowance(fleet, [machine]).edits).toMatchObject([{ measurements: attested }]);
 });
 
 it('has the settings of the template for machines that are made by hand, with the pin', async () => {

@@ -1,0 +1,86 @@
+// Finds out what has become of the changes that were proposed to a chain.
+import { type Hex, ZERO_HASH } from '../../../kms/policy/chain/abi.js';
+import { CommandError } from '../../../lib/errors/command-error.js';
+import { accountOf } from '../../chain/accounts.js';
+import { Plan } from '../../chain/plan.js';
+import { idOf, type Proposal, stateOf } from '../../chain/timelock.js';
+import type { FleetFile } from '../../shared/fleet-file/fleet-file.js';
+import { trustedRoots } from '../../shared/fleet-folder/roots.js';
+import type { ChangeRecord } from '../folder/changes.js';
+import { readMachines } from '../folder/machines.js';
+import { measurementsOf } from '../machines/machines.js';
+import { dueOf } from './chain-calls.js';
+import type { Edit } from './change.js';
+import type { Fate } from './policy.js';
+
+export const isOpen = ({ fate }: ChangeRecord): boolean =>
+  fate === 'unsent' || fate === 'scheduled' || fate === 'executed';
+
+export function proposalOf({ calls, salt }: ChangeRecord): Proposal {
+  return { calls: calls.map((call) => ({ ...call, value: 0n })), predecessor: ZERO_HASH, salt, isBatch: true };
+}
+
+export const ownerOf = ({ view }: Plan): Promise<Hex | null> => accountOf(view.head, view.config.kmsContract, 'owner');
+
+/**
+ * The fate of a change now.
+ * @param asked the edits that the command asks for, which may take the change back
+ */
+export async function fateOf(
+  plan: Plan,
+  fleet: FleetFile,
+  record: ChangeRecord,
+  asked: readonly Edit[],
+): Promise<Fate> {
+  if (!isOpen(record)) return record.fate;
+  const fate = await (record.form === 'operation' ? fateOfOperation(plan, record) : fateOfCalls(plan, fleet, record));
+  if (fate !== 'unsent' && fate !== 'scheduled') return fate;
+  const isRight = record.edits.every((edit) => isStillWanted(fleet, edit, asked));
+  return isRight && record.owner === (await ownerOf(plan)) ? fate : 'withdrawn';
+}
+
+/** A timelock forgets a cancelled operation, so only its events or an earlier sighting tell it from an unsent one. */
+async function fateOfOperation(plan: Plan, record: ChangeRecord): Promise<Fate> {
+  const { head, confirmed } = plan.view;
+  const id = idOf(proposalOf(record));
+  const { state } = await stateOf(head, record.owner, id);
+  if (state === 'waiting') return 'scheduled';
+  if (state === 'done') {
+    const isFinal =
+      (await confirmed.accountKind(record.owner)) === 'contract' &&
+      (await stateOf(confirmed, record.owner, id)).state === 'done';
+    return isFinal ? 'done' : 'executed';
+  }
+  if (record.fate === 'scheduled') return 'cancelled';
+  const operations = (await plan.timelocks.at(record.owner))?.operations ?? [];
+  return operations.some((one) => one.id === id && one.block > record.block) ? 'cancelled' : 'unsent';
+}
+
+/** Calls that go through no timelock have run when the contract no longer needs any of them. */
+async function fateOfCalls(plan: Plan, fleet: FleetFile, record: ChangeRecord): Promise<Fate> {
+  const isNeededBy = async (at: Plan): Promise<boolean> => {
+    if (record.form === 'direct') return (await dueOf(at, fleet, record.edits)).edits.length > 0;
+    const states = record.calls.map(({ to, data }) => stateOf(at.view.head, to, `0x${data.slice(-64)}`));
+    return (await Promise.all(states)).some(({ state }) => state === 'waiting');
+  };
+  const { view, quorum, events } = plan;
+  // A refusal means that the contract can no longer take these edits, or could not yet at the final block.
+  const unlessRefused = (error: unknown): null => {
+    if (error instanceof CommandError && error.code === 'REFUSED') return null;
+    throw error;
+  };
+  const isNeeded = await isNeededBy(plan).catch(unlessRefused);
+  if (isNeeded !== false) return isNeeded === null ? 'withdrawn' : 'unsent';
+  const final = new Plan({ ...view, head: view.confirmed }, quorum, events, undefined);
+  return (await isNeededBy(final).catch(unlessRefused)) === false ? 'done' : 'executed';
+}
+
+/** False for a machine that is gone or is being removed, and for a root that the folder has given up after a leak. */
+function isStillWanted(fleet: FleetFile, edit: Edit, asked: readonly Edit[]): boolean {
+  if ('root' in edit) return trustedRoots(fleet)[edit.epoch]?.k256_pubkey === edit.root.k256Pubkey;
+  if (edit.kind !== 'allow-kms' && edit.kind !== 'carry-over') return true;
+  const removed = asked.flatMap((one) => (one.kind === 'remove-kms' ? one.measurements : []));
+  if (edit.measurements.some((one) => removed.includes(one))) return false;
+  const present = readMachines(fleet).flatMap(measurementsOf);
+  return edit.kind === 'carry-over' || edit.measurements.every((one) => present.includes(one));
+}

@@ -1,0 +1,49 @@
+// What `dstack fleet status` finds in a contract. A store is part of the picture, and the judge reads it there.
+import { CommandError } from '../../../lib/errors/command-error.js';
+import { type Finding, finding, POLICY } from '../finding.js';
+import { unknownKmsFinding } from '../judge/policy.js';
+import { measurementsOf } from '../machines/machines.js';
+import type { Run } from '../run.js';
+import type { Picture } from '../state/picture.js';
+import { isOnChain, kmsCommand } from './by-hand.js';
+import { readPolicy } from './change-policy.js';
+import { hasDecision, inWords } from './change.js';
+import { measurementsIn, type PolicyView } from './policy.js';
+
+export async function chainFindings(run: Run, picture: Picture): Promise<Finding[]> {
+  if (!isOnChain(run.fleet)) return [];
+  const unchecked = (why: string): Finding =>
+    finding('POLICY_NOT_CHECKED', POLICY, `It is not known which KMSs the contract allows, since ${why}.`);
+  try {
+    const view = await readPolicy(run, true);
+    if (view === null) return [unchecked('it has rules of its own')];
+    const gaps = view.isComplete ? [] : [unchecked('its events were not searched completely')];
+    return [...kmsFindings(picture, view), ...changeFindings(view), ...gaps];
+  } catch (error) {
+    if (!(error instanceof CommandError) || error.code !== 'UNAVAILABLE') throw error;
+    return [unchecked(`the chain was not read: ${error.message}`)];
+  }
+}
+
+function* kmsFindings({ fleet, machines, replicas, retired, otherKmss }: Picture, view: PolicyView): Iterable<Finding> {
+  const expected = [...machines, ...replicas].flatMap(measurementsOf).concat(otherKmss);
+  for (const measurement of measurementsIn(view).filter((one) => !expected.includes(one))) {
+    const machine = retired.find((one) => measurementsOf(one).includes(measurement));
+    if (machine === undefined) yield unknownKmsFinding(fleet, measurement);
+    else {
+      const command = kmsCommand(fleet, 'revoke', [measurement]);
+      const text = `the contract allows the retired KMS ${machine.name}, or is about to. Send what \`${command}\` prints`;
+      yield finding('RETIRED_KMS_ALLOWED', machine.name, text, command);
+    }
+  }
+}
+
+/** The changes that wait, and those that were cancelled and not asked for again. */
+function* changeFindings({ changes }: PolicyView): Iterable<Finding> {
+  for (const [index, { number, edits, fate, wait }] of changes.entries()) {
+    const later = changes.slice(index + 1).flatMap((change) => change.edits);
+    if (wait !== null) yield wait;
+    else if (fate === 'cancelled' && !edits.some((edit) => hasDecision(later, edit)))
+      yield finding('NOTE', String(number), `Change ${number}, to ${inWords(edits)}, was cancelled.`);
+  }
+}

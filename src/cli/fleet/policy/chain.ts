@@ -1,0 +1,109 @@
+// The policy in a contract. The commands only read the chain, and write the files that its owners send.
+import type { ChainConfig } from '../../../kms/config/chain-config.js';
+import { ZERO_HASH } from '../../../kms/policy/chain/abi.js';
+import { LISTS } from '../../chain/known-calls.js';
+import { withPlan } from '../../chain/newest-plan.js';
+import type { Plan } from '../../chain/plan.js';
+import { publishedRoots } from '../../chain/roots.js';
+import { appRows, isListed, kmsRows, type Rows } from '../../chain/rows.js';
+import type { FleetFile } from '../../shared/fleet-file/fleet-file.js';
+import { rootFile } from '../../shared/fleet-folder/paths.js';
+import { shellWord } from '../../shell-word.js';
+import { finding } from '../finding.js';
+import { readChanges } from '../folder/changes.js';
+import { readMachines } from '../folder/machines.js';
+import { measurementsOf } from '../machines/machines.js';
+import type { Run } from '../run.js';
+import { allowedKmss } from './chain-calls.js';
+import { fateOf, isOpen } from './chain-fates.js';
+import { proposeOnChain } from './chain-proposal.js';
+import { waitFor } from './chain-waits.js';
+import { type Change, type Edit, inWords } from './change.js';
+import type { AllowedKms, Policy, PolicyView, ProposedChange, Wait } from './policy.js';
+
+const [, MEASUREMENTS] = LISTS;
+
+export function chainPolicy(run: Run, config: ChainConfig): Policy {
+  return {
+    read: (whole) => withPlan(config, async (plan) => ((await hasLists(plan)) ? read(plan, run.fleet, whole) : null)),
+    propose: (change) =>
+      withPlan(config, async (plan) => {
+        if (!(await hasLists(plan))) return null;
+        const wait = await waitForOperator(plan, run.fleet, change);
+        // An application has a contract of its own.
+        const edits = change.edits.filter(({ kind }) => kind !== 'set-app-epoch');
+        return wait ?? proposeOnChain(run, plan, { ...change, edits });
+      }),
+  };
+}
+
+function lists({ view }: Plan, measurement: string, row: bigint): Promise<boolean | null> {
+  return view.head.probe(view.config.kmsContract, isListed({ list: MEASUREMENTS, value: `0x${measurement}` }, row));
+}
+
+async function hasLists(plan: Plan): Promise<boolean> {
+  await kmsRows(plan);
+  return (await lists(plan, ZERO_HASH.slice(2), 0n)) !== null;
+}
+
+async function read(plan: Plan, fleet: FleetFile, whole: boolean): Promise<PolicyView> {
+  const rows = await kmsRows(plan);
+  const keys = (await publishedRoots(plan)).map(({ k256 }) => k256.slice(2));
+  const found = whole ? await allowedKmss(plan, rows) : { kmss: [], isComplete: false };
+  const kmss = [...found.kmss, ...(await knownKmss(plan, rows, fleet))];
+  return {
+    roots: { current: Number(rows.current), keys },
+    kmss: [...new Map(kmss.map((one) => [one.measurement, one])).values()],
+    changes: whole ? await changesOf(plan, fleet) : [],
+    isComplete: found.isComplete,
+    canStay: false,
+  };
+}
+
+/** Those of the folder's machines that the current root epoch lists. That needs no search. */
+async function knownKmss(plan: Plan, { current }: Rows, fleet: FleetFile): Promise<AllowedKms[]> {
+  const allowed: AllowedKms[] = [];
+  for (const measurement of [...readMachines(fleet), ...readMachines(fleet, 'retired')].flatMap(measurementsOf))
+    if ((await lists(plan, measurement, current)) === true) allowed.push({ measurement, isInForce: true });
+  return allowed;
+}
+
+async function changesOf(plan: Plan, fleet: FleetFile): Promise<ProposedChange[]> {
+  const changes: ProposedChange[] = [];
+  for (const stored of readChanges(fleet)) {
+    const record = { ...stored, fate: await fateOf(plan, fleet, stored, []) };
+    // A file that is still there was for the stage that was last seen.
+    const wait = isOpen(record) ? await waitFor(plan, fleet, record, record.fate === stored.fate) : null;
+    changes.push({ number: record.number, edits: record.edits, fate: record.fate, wait });
+  }
+  return changes;
+}
+
+/** Asks for the values that a change needs, and that only the operator can know. */
+async function waitForOperator(plan: Plan, fleet: FleetFile, { code, subject, edits }: Change): Promise<Wait | null> {
+  const lines: string[] = [];
+  for (const edit of edits) lines.push(...(await questionsAbout(plan, fleet, edit)));
+  return lines.length === 0 ? null : { ...finding(code, subject, lines), who: 'you' };
+}
+
+async function questionsAbout(plan: Plan, fleet: FleetFile, edit: Edit): Promise<string[]> {
+  const { hasEpochs, rootCount, current } = await kmsRows(plan);
+  if (edit.kind === 'allow-kms' && edit.device === null) {
+    const listed = await Promise.all(edit.measurements.map((one) => lists(plan, one, current)));
+    if (listed.every(Boolean)) return [];
+    return [
+      `Waiting for you: state the device id of the host of ${edit.name} as machine.device in ${fleet.path}. A machine that waits for its keys shows that id on its Onboard page. Have the host's owner confirm it.`,
+    ];
+  }
+  if (edit.kind === 'register-root' && hasEpochs && edit.epoch >= rootCount && fleet.rootsUrl === null)
+    return [
+      `Waiting for you: set roots_url in ${fleet.path} to the address of the folder in which you will publish ${rootFile(fleet, edit.epoch)}. The contract names that file as the root's evidence.`,
+    ];
+  if (edit.kind === 'set-app-epoch' && (await appRows(plan, `0x${edit.appId}`)).current < edit.epoch)
+    return [
+      `Waiting for you: ${inWords([edit])}, with the versions that you choose for the new keys. Send the transactions that this command prints:`,
+      `  dstack chain register --app-id ${edit.appId} --app-epoch ${edit.epoch} --activate --compose-hash <each version that is to get the new keys> <--any-device, or each --device> --config ${shellWord(fleet.path)}`,
+      'Behind a timelock, repeat it after the delay until it says that nothing is left to send.',
+    ];
+  return [];
+}

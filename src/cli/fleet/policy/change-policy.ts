@@ -1,0 +1,58 @@
+// Reads and changes the policy of a fleet, whichever kind it has, and waits until the replicas follow a change.
+import { hasDatabase } from '../../shared/fleet-file/fleet-file.js';
+import { type Finding, finding, PersonMustAct } from '../finding.js';
+import { mergeAdvice, servingAdvice } from '../judge/policy-in-force.js';
+import { pollUntil, type Run } from '../run.js';
+import { demandPolicyInForce } from '../state/demand.js';
+import { instructions } from './by-hand.js';
+import { chainPolicy } from './chain.js';
+import { type Change, inWords, withValues } from './change.js';
+import type { Policy, PolicyView } from './policy.js';
+import { storePolicy } from './store.js';
+
+/** null under a third party's policy service, which the commands can neither read nor change. */
+function policyFor(run: Run): Policy | null {
+  const { policy, config } = run.fleet;
+  if (policy !== null) return storePolicy(run, policy);
+  return config.authApi.type === 'chain' ? chainPolicy(run, config.authApi) : null;
+}
+
+/** Returns null if the commands cannot read the policy. @param whole true to search a contract's events */
+export async function readPolicy(run: Run, whole = false): Promise<PolicyView | null> {
+  return (await policyFor(run)?.read(whole)) ?? null;
+}
+
+/**
+ * Proposes a change, and returns once the policy has it.
+ * @param behind names the replicas that do not follow the change yet, to wait for those too
+ * @throws PersonMustAct while the change waits, or a replica does not follow it
+ */
+export async function changePolicy(run: Run, change: Change, behind?: () => Promise<readonly string[]>): Promise<void> {
+  const wait = (await policyFor(run)?.propose(change)) ?? null;
+  if (wait !== null) throw new PersonMustAct(wait);
+  const names = behind === undefined ? [] : await pollUntil(behind, (found) => found.length === 0);
+  if (names.length === 0) return;
+  const text = `The change is not in force yet on ${names.join(', ')}. Repeat this command when it is.`;
+  throw new PersonMustAct(await askForPolicyChange(run, change, text));
+}
+
+/**
+ * Returns the finding that tells a person what to do about a change that is not in force: make it, or check how the
+ * replicas reach the policy.
+ * @param moreLines further lines of the message
+ * @throws what `demandPolicyInForce` throws
+ */
+export async function askForPolicyChange(run: Run, change: Change, ...moreLines: readonly string[]): Promise<Finding> {
+  const { fleet } = run;
+  const { code, subject, edits } = change;
+  const place = fleet.policy;
+  if (place === null) {
+    const check = `Check that the replicas reach the chain's endpoints, and that nobody has taken this change back: ${inWords(edits)}.`;
+    return finding(code, subject, [(await readPolicy(run)) === null ? instructions(change) : check, ...moreLines]);
+  }
+  const { isCompared } = await demandPolicyInForce(run);
+  const check = `The ${hasDatabase(fleet) ? 'database' : 'file'} has this change: ${withValues(edits)}. Check that the policy service runs, and reads ${place}.`;
+  if (hasDatabase(fleet) || isCompared) return finding('POLICY_SILENT', place, [check, ...moreLines]);
+  const merge = `If the service reads another file, first fetch that, since no replica shows it and ${place} was not compared with it. ${mergeAdvice(place)}`;
+  return finding('POLICY_DIFFERS', place, [check, merge, servingAdvice(place), ...moreLines]);
+}

@@ -1,0 +1,123 @@
+// A change of the policy as plain data. Hex is in lower case, without 0x. Making an edit twice changes nothing.
+import { z } from 'zod';
+import { PLATFORMS } from '../../../attestation/tee-variant.js';
+import type { Root } from '../../shared/fleet-folder/roots.js';
+import type { Code } from '../finding.js';
+
+const hexText = z.string().regex(/^[0-9a-f]*$/);
+const hashes = z.array(hexText).readonly();
+const epoch = z.int().min(0);
+const rootKeys = z.object({ caPubkey: hexText, k256Pubkey: hexText });
+
+export const editSchema = z.discriminatedUnion('kind', [
+  z.object({
+    kind: z.literal('allow-kms'),
+    name: z.string(),
+    measurements: hashes,
+    osImage: hexText.nullable(),
+    /** Only a contract lists devices. */
+    device: hexText.nullable(),
+    /** For a fleet's first machine, the platforms of its replicas. A new store allows KMSs only there. */
+    firstPlatforms: z.array(z.enum(PLATFORMS)).readonly().nullable(),
+  }),
+  z.object({ kind: z.literal('remove-kms'), name: z.string(), measurements: hashes }),
+  /** `known` has those that must go even where no search of a contract's events finds them. */
+  z.object({ kind: z.literal('remove-other-kmss'), kept: hashes, known: hashes }),
+  z.object({ kind: z.literal('register-root'), epoch, root: rootKeys }),
+  /** Fills a contract's lists for this root epoch. A store has one set of lists for all. */
+  z.object({ kind: z.literal('carry-over'), epoch, osImages: hashes, measurements: hashes, devices: hashes }),
+  /** It is refused if the policy allows a KMS that `known` lacks. That is null if the change removes all others. */
+  z.object({ kind: z.literal('activate-root'), epoch, root: rootKeys, known: hashes.nullable() }),
+  z.object({ kind: z.literal('withdraw-root'), epoch }),
+  /** Keeps every application on the current root, apart from those with these ids. */
+  z.object({ kind: z.literal('stay-all'), except: hashes }),
+  /** Until this root epoch is current, it ends all stays, and withdraws a root that a store has prepared for it. */
+  z.object({ kind: z.literal('end-stays'), epoch }),
+  z.object({ kind: z.literal('set-app-epoch'), appId: hexText, epoch }),
+  z.object({ kind: z.literal('mark-app-leak'), appId: hexText, epoch, served: z.array(z.string()).readonly() }),
+  z.object({ kind: z.literal('revoke-versions'), versions: z.array(z.string()).readonly() }),
+]);
+
+export type Edit = z.infer<typeof editSchema>;
+export type EditOf<Kind extends Edit['kind']> = Extract<Edit, { kind: Kind }>;
+
+/** Its edits come into force together, in their order. `code` and `subject` are those of its findings. */
+export interface Change {
+  readonly code: Code;
+  readonly subject: string;
+  readonly edits: readonly Edit[];
+}
+
+const keysOf = (root: Root): z.infer<typeof rootKeys> => ({ caPubkey: root.ca_pubkey, k256Pubkey: root.k256_pubkey });
+
+export function activation(rootEpoch: number, root: Root, known: readonly string[] | null): Edit {
+  return { kind: 'activate-root', epoch: rootEpoch, root: keysOf(root), known };
+}
+
+/** The change that registers a root's public keys without activating it, and makes these further edits. */
+export function registration(rootEpoch: number, root: Root, ...further: readonly Edit[]): Change {
+  const edits: Edit[] = [{ kind: 'register-root', epoch: rootEpoch, root: keysOf(root) }, ...further];
+  return { code: 'REGISTER_ROOT', subject: String(rootEpoch), edits };
+}
+
+/** Such as "register root epoch 0 and allow the KMS kms-2". */
+export function inWords(edits: readonly Edit[]): string {
+  return new Intl.ListFormat('en').format(edits.map(editInWords));
+}
+
+/** The same with the values, for whoever makes the edits by hand or compares them with a store. */
+export function withValues(edits: readonly Edit[]): string {
+  return new Intl.ListFormat('en').format(edits.map((edit) => editInWords(edit) + valuesOf(edit)));
+}
+
+function valuesOf(edit: Edit): string {
+  if (edit.kind === 'register-root') return ` from roots/${edit.epoch}.json`;
+  if (edit.kind !== 'allow-kms' && edit.kind !== 'remove-kms') return '';
+  const measurements = edit.measurements.map((one) => `measurement ${one}`).join(' and ');
+  return `, with ${measurements}${edit.kind === 'allow-kms' ? ` and OS image ${edit.osImage}` : ''}`;
+}
+
+function editInWords(edit: Edit): string {
+  switch (edit.kind) {
+    case 'allow-kms':
+      return `allow the KMS ${edit.name}`;
+    case 'remove-kms':
+      return `remove the KMS ${edit.name}`;
+    case 'remove-other-kmss':
+      return 'remove every KMS but the new ones';
+    case 'register-root':
+      return `register root epoch ${edit.epoch}`;
+    case 'carry-over':
+      return `carry the OS images, KMSs and devices in use over to root epoch ${edit.epoch}`;
+    case 'activate-root':
+      return `activate root epoch ${edit.epoch}`;
+    case 'withdraw-root':
+      return `withdraw the root that was prepared as epoch ${edit.epoch}`;
+    case 'stay-all':
+      return 'let every application stay on its root';
+    case 'end-stays':
+      return 'end all stays';
+    case 'set-app-epoch':
+      return `set the app epoch of ${edit.appId} to ${edit.epoch}`;
+    case 'mark-app-leak':
+      return `record the leak, block every version so far, and set the app epoch of ${edit.appId} to ${edit.epoch}`;
+    case 'revoke-versions':
+      return 'revoke every version that had the leaked keys';
+  }
+}
+
+export const isRevocation = ({ kind }: Edit): boolean =>
+  kind === 'remove-kms' || kind === 'remove-other-kmss' || kind === 'withdraw-root' || kind === 'revoke-versions';
+
+export const activates = (edits: readonly Edit[]): boolean => edits.some(({ kind }) => kind === 'activate-root');
+
+/** True if one of these edits is the same decision as `edit`, even with another detail, such as a corrected device. */
+export function hasDecision(edits: readonly Edit[], edit: Edit): boolean {
+  return edits.some((other) => decisionOf(other) === decisionOf(edit));
+}
+
+function decisionOf(edit: Edit): string {
+  if (edit.kind === 'remove-other-kmss') return JSON.stringify([edit.kind, edit.kept.toSorted()]);
+  const keys = 'root' in edit ? edit.root.k256Pubkey : 'measurements' in edit ? edit.measurements.toSorted() : null;
+  return JSON.stringify([edit.kind, 'epoch' in edit ? edit.epoch : null, keys]);
+}

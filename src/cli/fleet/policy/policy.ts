@@ -1,0 +1,61 @@
+// What the fleet commands need of a policy. A store, which is a file or a database, applies a change at once. A chain
+// waits for its signers and its timelock. docs/design/fleet.md has the rules for changes.
+import type { Finding } from '../finding.js';
+import type { Change, Edit } from './change.js';
+
+/** Why a command cannot go on yet, for whom it waits, and until when if that is known. */
+export type Wait = Finding & { readonly who: 'you' | 'signers' | 'chain'; readonly until?: Date };
+
+export interface Policy {
+  /**
+   * Changes nothing. Returns null for a contract with rules of its own, which has no lists to read.
+   * @param whole true to search a contract's events. Otherwise its view has only the KMSs that the folder knows.
+   */
+  read(whole: boolean): Promise<PolicyView | null>;
+  /**
+   * Takes the next step towards this change. A repeated call proposes nothing twice.
+   * @returns null once the policy has the change
+   */
+  propose(change: Change): Promise<Wait | null>;
+}
+
+export interface PolicyView {
+  /** The current root epoch, and the public k256 key of each registered root. It is null if that part has a mistake. */
+  readonly roots: { readonly current: number; readonly keys: readonly string[] } | null;
+  /** It is null if that part has a mistake. */
+  readonly kmss: readonly AllowedKms[] | null;
+  /** The changes that this folder has proposed, the oldest first. Only a whole view of a chain has any. */
+  readonly changes: readonly ProposedChange[];
+  /** False if the policy may have further entries, or further changes may be waiting. */
+  readonly isComplete: boolean;
+  /** True if an application can stay on its root when the next one is activated. */
+  readonly canStay: boolean;
+}
+
+export interface AllowedKms {
+  readonly measurement: string;
+  /** False if only another root epoch lists it, or if it waits in a timelock. */
+  readonly isInForce: boolean;
+}
+
+/**
+ * `executed` becomes `done` when its block is final. Signers make a change `cancelled`. The commands make it
+ * `withdrawn`, when it is no longer the right one to send.
+ */
+export const FATES = ['unsent', 'scheduled', 'executed', 'done', 'cancelled', 'withdrawn'] as const;
+export type Fate = (typeof FATES)[number];
+
+export interface ProposedChange {
+  readonly number: number;
+  readonly edits: readonly Edit[];
+  readonly fate: Fate;
+  /** null once nobody waits for it. */
+  readonly wait: Wait | null;
+}
+
+/** The measurements of the KMSs that are allowed, or are about to be. */
+export const measurementsIn = (view: PolicyView | null): string[] =>
+  (view?.kmss ?? []).map(({ measurement }) => measurement);
+
+export const measurementsInForce = (view: PolicyView | null): string[] =>
+  (view?.kmss ?? []).flatMap(({ measurement, isInForce }) => (isInForce ? [measurement] : []));

@@ -1,0 +1,42 @@
+// Reads what only a store shows: its applications, its mistakes and its text. Under any other policy these find nothing.
+import type { PolicyParts } from '../../../kms/policy/file/policy-format.js';
+import { loadPolicy } from '../../policy/edit.js';
+import { type FleetFile, hasDatabase } from '../../shared/fleet-file/fleet-file.js';
+import { readNamedFile } from '../../shared/fleet-folder/named-files.js';
+import { refused } from '../run.js';
+import { type AllowedVersion, versionsIn } from './policy-versions.js';
+
+/** Reads the policy file or the database. The result is null if fleet.toml names neither. */
+export async function policyOf({ policy }: FleetFile): Promise<PolicyParts | null> {
+  return policy === null ? null : (await loadPolicy(policy)).review().parts;
+}
+
+/**
+ * Checks that this part of the policy can be read, so that a malformed part is not reported as a wrong value.
+ * @param heading the line that precedes the policy's mistakes in the error
+ * @throws CommandError REFUSED
+ */
+export async function demandReadablePart(fleet: FleetFile, part: 'general' | 'apps', heading: string): Promise<void> {
+  if (fleet.policy === null) return;
+  const { parts, problems } = (await loadPolicy(fleet.policy)).review();
+  if (parts[part] === null) throw refused(heading, ...problems.map((problem) => `${fleet.policy}: ${problem}`));
+}
+
+/** The versions of applications that the policy allows. */
+export async function allowedVersions(fleet: FleetFile): Promise<AllowedVersion[]> {
+  const policy = await policyOf(fleet);
+  return policy === null ? [] : versionsIn(policy);
+}
+
+export async function allowedComposeHashes(fleet: FleetFile): Promise<string[]> {
+  return [...new Set((await allowedVersions(fleet)).map(({ hash }) => hash))];
+}
+
+/** The text of the policy file, or an export of the database. Returns null if the commands cannot read the policy. */
+export async function policyCopy(fleet: FleetFile): Promise<string | null> {
+  const place = fleet.policy;
+  if (place === null) return null;
+  if (!hasDatabase(fleet)) return readNamedFile(place);
+  const { exportOf } = await import('../../policy/transfer.js');
+  return exportOf(await loadPolicy(place));
+}

@@ -1,0 +1,114 @@
+// The policy in a store, which is the file or the database that fleet.toml names. A change is one edit of it.
+import {
+  activateRoot,
+  allowKms,
+  endStays,
+  markLeaked,
+  partOf,
+  registerRoot,
+  revokeKms,
+  revokeLeakedVersions,
+  setAppEpoch,
+  stayAll,
+  withdrawRoot,
+} from '../../policy/changes.js';
+import type { PolicyDocument } from '../../policy/document.js';
+import { editPolicy, loadPolicy } from '../../policy/edit.js';
+import { type FleetFile, hasDatabase } from '../../shared/fleet-file/fleet-file.js';
+import { policyOptions } from '../../shared/fleet-file/policy-places.js';
+import { namesPlatforms } from '../../shared/project/platforms.js';
+import type { Run } from '../run.js';
+import { demandPolicyInForce } from '../state/demand.js';
+import { type Change, type Edit, type EditOf, withValues } from './change.js';
+import { demandKmssKnown } from './known-kmss.js';
+import type { Policy, PolicyView } from './policy.js';
+
+export function storePolicy(run: Run, place: string): Policy {
+  return { read: () => read(place), propose: (change) => propose(run, place, change) };
+}
+
+async function read(place: string): Promise<PolicyView> {
+  const { general, kms } = (await loadPolicy(place)).review().parts;
+  return {
+    roots: general && { current: general.currentRootEpoch, keys: general.rootEpochs.map((one) => one.k256Pubkey) },
+    kmss: kms && kms.mrAggregated.map((measurement) => ({ measurement, isInForce: true })),
+    changes: [],
+    isComplete: general !== null && kms !== null,
+    canStay: true,
+  };
+}
+
+/** @throws what `demandPolicyInForce` throws, before anything is changed */
+async function propose(run: Run, place: string, { edits }: Change): Promise<null> {
+  const { fleet, say } = run;
+  const makeAll = (policy: PolicyDocument): string[] => edits.flatMap((edit) => make(fleet, policy, edit) ?? []);
+  const trial = await loadPolicy(place);
+  const before = trial.text;
+  const notes = makeAll(trial);
+  if (trial.text === before) return null;
+  const { warning } = await demandPolicyInForce(run);
+  if (warning !== null) say(warning);
+  say(`Changing the policy: ${withValues(edits)}.`);
+  await editPolicy(place, (policy) => void makeAll(policy));
+  for (const note of notes) say(note);
+  return null;
+}
+
+/** Returns a note on each thing that the edit has added besides what its words say. */
+function make(fleet: FleetFile, policy: PolicyDocument, edit: Edit): string[] | void {
+  switch (edit.kind) {
+    case 'allow-kms':
+      return allowMachine(fleet, policy, edit);
+    case 'remove-kms':
+      return edit.measurements.forEach((one) => revokeKms(policy, one));
+    case 'remove-other-kmss':
+      return allowedKmss(policy).forEach((one) => edit.kept.includes(one) || revokeKms(policy, one));
+    case 'register-root':
+      return registerRoot(policy, edit.epoch, edit.root);
+    case 'activate-root':
+      if (currentRootEpoch(policy) < edit.epoch) demandKmssKnown(fleet, edit, allowedKmss(policy));
+      return activateRoot(policy, edit.epoch);
+    case 'withdraw-root':
+      return withdrawRoot(policy, edit.epoch);
+    case 'stay-all':
+      return stayAll(policy, edit.except);
+    case 'end-stays':
+      // A repeated run keeps the stays that were added after the activation. The operator uses them to save data.
+      if (currentRootEpoch(policy) === edit.epoch) return;
+      endStays(policy);
+      // Another workstation may have prepared a root on the old machines since.
+      return withdrawRoot(policy, edit.epoch);
+    case 'set-app-epoch':
+      return setAppEpoch(policy, edit.appId, edit.epoch);
+    case 'mark-app-leak':
+      return markLeaked(policy, edit.appId, edit.epoch, edit.served);
+    case 'revoke-versions':
+      return revokeLeakedVersions(policy, edit.versions);
+    case 'carry-over':
+      return;
+  }
+}
+
+const allowedKmss = (policy: PolicyDocument): readonly string[] => policy.review().parts.kms?.mrAggregated ?? [];
+const currentRootEpoch = (policy: PolicyDocument): number => policy.review().parts.general?.currentRootEpoch ?? 0;
+
+/**
+ * With a fleet's first machine, a new policy also gets a revision and the KMSs' platforms. It gets those only while it
+ * names no KMS and no platform, since a later restriction could shut out a KMS that runs.
+ */
+function allowMachine(fleet: FleetFile, policy: PolicyDocument, edit: EditOf<'allow-kms'>): string[] {
+  const { measurements, osImage, firstPlatforms } = edit;
+  const kms = partOf(policy, 'kms');
+  const platforms = kms.mrAggregated.length > 0 || namesPlatforms(kms) ? null : firstPlatforms;
+  const notes: string[] = [];
+  if (firstPlatforms !== null && policy.number === 0 && policy.get(['kms']) === undefined) {
+    policy.set(['revision'], 1);
+    notes.push(
+      `Note: the policy now has a revision. After each edit by hand, run \`dstack policy renumber ${policyOptions(fleet)}\`.`,
+    );
+  }
+  for (const measurement of measurements) allowKms(policy, measurement, osImage);
+  if (platforms === null) return notes;
+  policy.set(['kms', 'platforms'], [...platforms]);
+  return hasDatabase(fleet) ? notes : [...notes, `Note: the policy now allows KMSs only on ${platforms.join(', ')}.`];
+}
