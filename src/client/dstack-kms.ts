@@ -33,7 +33,6 @@ import { createKmsVerifier } from './kms-verifier.js';
 import { namedProxy, proxyRoute } from '../http/client/route.js';
 import { parseCertificate } from '../lib/x509/certificate.js';
 import { parsePemChain } from '../lib/x509/pem.js';
-import { issueClientCertificate } from './client-certificate.js';
 import { type LaunchConfig, launchConfigOf, readLaunchConfig } from './launch-config.js';
 import type { DstackKmsOptions } from './options.js';
 import { type Prove, proofForCertificate, proveWith } from './prove.js';
@@ -90,7 +89,6 @@ export class DstackKms {
       bindSession: options.bindSession ?? false,
       launchTicket: options.launchTicket ?? '',
       gpuBootRecord: deviceGpus().bootRecord,
-      issueCertificate: issueClientCertificate,
       prove: this.#prove,
       clock,
       random,

@@ -9,7 +9,7 @@ import type { ResponseOf } from './messages.js';
 import { KmsClientError } from '../lib/errors/kms-client-error.js';
 import { type CertificateAuthority, issuerOf, loadCertificateAuthority } from '../lib/x509/certificate-authority.js';
 import { certificatePem } from '../lib/x509/pem.js';
-import { issueRaClient, RA_CLIENT_NAME, type RaClientCertificate } from '../lib/x509/profiles.js';
+import { issueRaClient, RA_CLIENT_NAME } from '../lib/x509/profiles.js';
 import { defaultValidity } from '../lib/x509/validity.js';
 import { onlyRoot } from './kms-server-trust.js';
 import type { Prove } from './prove.js';
@@ -42,8 +42,6 @@ export interface ClientCertificate {
 
 export interface ClientCertificateOptions {
   readonly evidence: Pick<EvidenceSource, 'attest'>;
-  /** Issues the certificate, PEM. Default: our own code. */
-  readonly issueCertificate?: (request: RaClientCertificate, tempCa: TempCa) => Promise<string>;
   /** Missing for a caller that has no keys yet. */
   readonly prove?: Prove | undefined;
   /** Unix seconds. */
@@ -54,7 +52,7 @@ export interface ClientCertificateOptions {
 /** Makes a client certificate with fresh evidence, signed by the temporary CA, or by itself without one. */
 export async function makeClientCertificate(
   tempCa: TempCa | null,
-  { evidence, issueCertificate = issueUnderTempCa, prove, clock, random }: ClientCertificateOptions,
+  { evidence, prove, clock, random }: ClientCertificateOptions,
 ): Promise<ClientCertificate & { readonly own: Attestation }> {
   const validity = defaultValidity(clock());
   const key = randomP256Key(random);
@@ -62,15 +60,9 @@ export async function makeClientCertificate(
   const own = stripForCertificate(await evidence.attest(reportData));
   const proof = await prove?.(reportData, BigInt(validity.notAfter));
   const request = { spki: key.spki, attestation: encodeAttestation(own), validity, proof };
-  const cert =
-    tempCa === null
-      ? certificatePem(issueRaClient(request, issuerOf(RA_CLIENT_NAME, key)))
-      : await issueCertificate(request, tempCa);
+  const issuer = tempCa === null ? issuerOf(RA_CLIENT_NAME, key) : certificateAuthority(tempCa);
+  const cert = certificatePem(issueRaClient(request, issuer));
   return { key: p256KeyToPem(key), cert, spki: key.spki, own };
-}
-
-async function issueUnderTempCa(request: RaClientCertificate, tempCa: TempCa): Promise<string> {
-  return certificatePem(issueRaClient(request, certificateAuthority(tempCa)));
 }
 
 function certificateAuthority({ tempCaCert, tempCaKey }: TempCa): CertificateAuthority {

@@ -4,7 +4,6 @@ import { mkdtempSync, rmSync, writeFileSync } from 'node:fs';
 import { tmpdir } from 'node:os';
 import { join } from 'node:path';
 import { afterAll, beforeEach, describe, expect, it } from 'vitest';
-import { issueClientCertificate } from '../../../src/client/client-certificate.js';
 import { randomP256Key } from '../../../src/lib/crypto/p256.js';
 import { p256KeyToPem } from '../../../src/lib/crypto/p256-pem.js';
 import { loadCertificateAuthority } from '../../../src/lib/x509/certificate-authority.js';
@@ -68,11 +67,8 @@ describe.each([
   });
 });
 
-it('openssl verify -x509_strict accepts the client certificates of the agent and of the library', async () => {
+it('openssl verify -x509_strict accepts a client certificate', () => {
   const trusted = certificatePem(issueTempCa(key, validity));
-  const leaves = [
-    certificatePem(issueRaClient(common, loadCertificateAuthority(trusted, key))),
-    await issueClientCertificate(common, { caCert: '', tempCaCert: trusted, tempCaKey: p256KeyToPem(key) }),
-  ];
-  for (const leaf of leaves) expect(openssl(`${VERIFY} -purpose sslclient leaf`, { trusted, leaf })).toBe(OK);
+  const leaf = certificatePem(issueRaClient(common, loadCertificateAuthority(trusted, key)));
+  expect(openssl(`${VERIFY} -purpose sslclient leaf`, { trusted, leaf })).toBe(OK);
 });
