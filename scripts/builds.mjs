@@ -71,12 +71,13 @@ export const BUILDS = {
       ...without(
         'src/app/kms/simulated-evidence.ts',
         'src/cli/config/other-services.ts',
+        'src/cli/policy/setup/setup.ts',
         'src/policy-service/database/connection.ts',
       ),
       'src/cli/shared/project/surroundings.ts': 'src/cli/shared/project/no-surroundings.ts',
     },
   },
-  kms,
+  kms: { ...kms, files: [...kms.files, 'deploy/policy/database'] },
   verifier: {
     command: 'npm run container -- --verifier',
     program: 'dstack-verifier',

@@ -97,7 +97,8 @@ async function writeSecondVersion(release: Checkout): Promise<void> {
     cpSync(`production/${name}`, `${folder}/${name}`);
   cpSync('gcp-image/images.json', `${folder}/images.json`);
   writeFileSync(`${folder}/policy.json`, '{}\n');
-  execFileSync(join(release.root, 'deploy/policy/make-certificates'), ['policy.example.com'], { cwd: folder });
+  const setup = [join(release.root, 'bin/dstack.mjs'), 'policy', 'setup', 'policy.example.com'];
+  execFileSync(process.execPath, setup, { cwd: folder });
   const settings = `auth_api.webhook.ca = """
 ${readFileSync(`${folder}/pins.pem`, 'utf8')}"""
 gcp_tdx_key_release = true

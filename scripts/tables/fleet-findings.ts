@@ -185,7 +185,7 @@ const PARTS: Readonly<Record<string, readonly Row[]>> = {
     },
     {
       codes: ['PINS_CHANGED'],
-      text: "The file has dropped a CA that a present or retired machine pins, or has a first pin. That machine's disk has the root, and still trusts the old CAs. [Change the pins](docs/guides/policy-service-operations.md#change-the-pins) says when you need a new root.",
+      text: "The file has dropped a CA that a present or retired machine pins, or has a first pin. That machine's disk has the root, and still trusts the old CAs. [Change the pins](docs/guides/policy-service.md#change-the-pins) says when you need a new root.",
     },
     {
       codes: ['PEER_SILENT'],

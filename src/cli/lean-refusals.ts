@@ -18,5 +18,8 @@ export const developmentEvidence = needsSimulator('core.evidence.source = "devel
 export const connectToPrimary = (): never => {
   throw new CommandError('USAGE', `a policy in a database needs the client of PostgreSQL, ${REMEDY}`);
 };
+export const setUpPolicy = (): never => {
+  throw new CommandError('USAGE', `this command needs the writer of its certificates, ${REMEDY}`);
+};
 export const checkAgent = needsService('agent');
 export const checkVerifier = needsService('verifier');

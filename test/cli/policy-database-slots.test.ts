@@ -1,5 +1,4 @@
 // A database that is full, locked or silent.
-import { execFileSync } from 'node:child_process';
 import { once } from 'node:events';
 import { copyFileSync, readFileSync } from 'node:fs';
 import { type AddressInfo, connect, createServer, type Socket } from 'node:net';
@@ -9,6 +8,7 @@ import { Client } from 'pg';
 import { expect, it, onTestFinished, vi } from 'vitest';
 import { connectToPrimary } from '../../src/policy-service/database/connection.js';
 import { readDatabaseUrl } from '../../src/policy-service/database/database-url.js';
+import { issueCertificate } from '../support/deploy/policy-certificates.js';
 import { scratch } from '../support/native/addon.js';
 import { pgbouncer } from '../support/pgbouncer.js';
 import { postgres } from '../support/postgres.js';
@@ -89,8 +89,9 @@ it('an old connection is still replaced by one to the new primary', async (conte
 
 it('an old connection outlasts a refused login, but not the CA that has vouched for it', async (context) => {
   const [{ server }, cwd] = [await openDatabase(context), await scratch()];
-  execFileSync(join(import.meta.dirname, '../../deploy/policy/make-certificates'), ['127.0.0.1'], { cwd });
-  const copied = (name: string): string => server.file(name, readFileSync(join(cwd, '127.0.0.1', name), 'utf8'));
+  issueCertificate(cwd);
+  const copied = (name: string): string =>
+    server.file(name, readFileSync(join(cwd, 'policy-server/service', name), 'utf8'));
   await server.configure({ ssl: 'on', ssl_cert_file: copied('cert.pem'), ssl_key_file: copied('key.pem') });
   await edit(server.url('keeper'));
   const [age, store] = [ageing(), storeOf(`${server.url('service')}?sslmode=verify-full&sslrootcert=${cwd}/pins.pem`)];

@@ -1,8 +1,8 @@
 // The real commands and instances of the policy service, on a real PostgreSQL.
-import { execFileSync } from 'node:child_process';
 import { readFileSync, writeFileSync } from 'node:fs';
 import { join } from 'node:path';
 import { expect, it, type TestContext, vi } from 'vitest';
+import { issueCertificate } from '../support/deploy/policy-certificates.js';
 import { scratch } from '../support/native/addon.js';
 import { instanceOf, policyCommand, version } from '../support/policy-database.js';
 import { postgres } from '../support/postgres.js';
@@ -134,8 +134,7 @@ it('an instance answers 503 while there is no policy, and for a row that is not 
 
 it('the shipped roles and rules: TLS is verified, nobody has a needless right, and no password is shown', async (context) => {
   const { server, folder, at, policy } = await site(context);
-  const certify = (name: string, cwd = folder) => execFileSync(join(DEPLOY, 'make-certificates'), [name], { cwd });
-  certify('127.0.0.1');
+  const { cert, key } = issueCertificate(folder);
   const copied = (name: string, from: string): string => server.file(name, readFileSync(from, 'utf8'));
   const PASSWORDS = { policy_owner: 'owner-secret', policy_service: 'service-secret', alice: 'alice-secret' };
   const pgpass = Object.entries(PASSWORDS).map(([user, password]) => `*:*:policy:${user}:${password}\n`);
@@ -147,8 +146,8 @@ it('the shipped roles and rules: TLS is verified, nobody has a needless right, a
   server.sql(`CREATE ROLE alice LOGIN IN ROLE policy_editors PASSWORD '${PASSWORDS.alice}'`);
   await server.configure({
     ssl: 'on',
-    ssl_cert_file: copied('cert.pem', at('127.0.0.1/cert.pem')),
-    ssl_key_file: copied('key.pem', at('127.0.0.1/key.pem')),
+    ssl_cert_file: copied('cert.pem', cert),
+    ssl_key_file: copied('key.pem', key),
     hba_file: copied('hba.conf', join(DEPLOY, 'database/pg_hba.conf')),
   });
   const urlOf = (user: string, ca = 'pins.pem') => `${server.url(user)}?sslmode=verify-full&sslrootcert=${at(ca)}`;
@@ -165,7 +164,10 @@ it('the shipped roles and rules: TLS is verified, nobody has a needless right, a
     await policy(revocation, 1, urlOf('alice')),
     await policy(revocation, 1, server.url('alice'), env),
     await policy(revocation, 2, server.url('alice:alice-secret'), env),
-    await policy(revocation, 3, urlOf('alice', 'spare-ca.pem'), { ...env, NODE_TLS_REJECT_UNAUTHORIZED: '0' }),
+    await policy(revocation, 3, urlOf('alice', 'secrets/policy-ca/spare-ca.pem'), {
+      ...env,
+      NODE_TLS_REJECT_UNAUTHORIZED: '0',
+    }),
     await policy(revocation, 3, urlOf('alice').replace('127.0.0.1', 'localhost'), env),
     await policy(revocation, 0, urlOf('alice'), env),
   ];

@@ -9,6 +9,7 @@ import { startPolicyService } from '../../src/policy-service/policy-service.js';
 import { sparePort } from '../../src/cli/dev/free-port.js';
 import { KnownNames } from '../../src/http/client/known-names.js';
 import { hex } from '../../src/lib/encoding/hex.js';
+import { issueCertificate } from '../support/deploy/policy-certificates.js';
 import { temporaryFolder } from '../support/images/small-image.js';
 import { KEPT, numberedKms, REVOKED, served, SETTLED } from '../support/kms/numbered-policy.js';
 import { policyCommand } from '../support/policy-database.js';
@@ -46,11 +47,9 @@ async function linkTo(port: number) {
 
 /** @param front gives the addresses of the service's name, for instances on this port */
 async function fleet(context: TestContext, front: (port: number, folder: string) => string[]) {
-  requireProgram(context, 'openssl');
   const database = await postgres(context);
   const [folder, port] = [temporaryFolder(), await sparePort()];
-  execFileSync(join(DEPLOY, 'make-certificates'), [NAME], { cwd: folder });
-  const tls = { cert: join(folder, NAME, 'cert.pem'), key: join(folder, NAME, 'key.pem') };
+  const tls = issueCertificate(folder, NAME);
   const { kms: first, file } = await numberedKms('own file');
   await policyCommand(`import ${file} --policy ${database.url()}`);
   await policyCommand(`revoke --app-id ${hex(REVOKED.appId)} --policy ${database.url()}`);

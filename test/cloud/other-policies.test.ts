@@ -50,8 +50,8 @@ describe('a KMS on GCP under another policy', () => {
   it('a policy service, and listed registers: a KMS joins, gives the same key, and goes on after a move', async () => {
     const { cloud, run } = operator;
     await run(`cp $CLONE/deploy/gcp/{prelaunch.sh,docker-compose.yaml} . &&
-      mkdir ~/policy-ca && (cd ~/policy-ca && $CLONE/deploy/policy/make-certificates laptop.example.com) && cp ~/policy-ca/pins.pem .`);
-    await run(`echo '{}' >~/policy.json; tls=~/policy-ca/laptop.example.com
+      mkdir ~/policy-ca && (cd ~/policy-ca && dstack policy setup laptop.example.com) && cp ~/policy-ca/pins.pem .`);
+    await run(`echo '{}' >~/policy.json; tls=~/policy-ca/policy-server/service
       dstack policy serve --policy ~/policy.json --listen 0.0.0.0:8443 --cert $tls/cert.pem --key $tls/key.pem &>policy.log &`);
     await operator.follow(GCP, 'A policy service', 'Allow machines in its policy', {
       'policy.example': 'laptop.example',

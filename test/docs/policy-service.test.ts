@@ -15,7 +15,7 @@ it('the service allows and denies an application, limits tokens, and takes a ren
   const folder = await scratch();
   const at = (name: string): string => join(folder, name);
   const port = String(await sparePort());
-  onTestFinished(await follow(PAGE, { folder, own: { '8443': port } }));
+  onTestFinished(await follow(PAGE, { folder, from: 'Try it on a laptop', own: { '8443': port } }));
 
   const { appId } = JSON.parse(readFileSync(at('system.json'), 'utf8')) as { appId: string };
   await editPolicy(at('policy.json'), (policy) => policy.set(['apps', appId, 'tokenAudiences'], ['vault']));

@@ -89,24 +89,4 @@ describe('the container of the Verifier', () => {
     expect(JSON.parse(response)).toMatchObject({ is_valid: true, details: { app_info: { os_image_hash: hash } } });
     expect(await imagesIn('upstream_cache', 'images')).toBe(hash);
   });
-
-  it('shares its machine with the policy service, which follows its guide and sees an edit', async () => {
-    await operator.run(`cd ${CHECKOUT} && openssl req -x509 -newkey ec -pkeyopt ec_paramgen_curve:P-256 -nodes \\
-      -subj /CN=policy -addext subjectAltName=IP:127.0.0.1 -keyout ~/key.pem -out ~/cert.pem`);
-    await operator.follow('docs/guides/policy-service.md', { from: 'Run it in production' });
-    const appId = 'ab'.repeat(20);
-    const ask = `curl -sS --cacert ~/cert.pem https://127.0.0.1:8443/app/0x${appId}`;
-    expect(await operator.run(ask)).toContain('app not registered');
-    await operator.run(`dstack policy allow ~/app-compose.json --app-id ${appId} --policy policy/policy.json`);
-    expect(await operator.run(ask)).toContain('"currentAppEpoch":0');
-
-    const send = `${CHECKOUT}/deploy/policy/send-policy ~/master.json policy/policy.json 2>&1`;
-    await operator.run(`cp policy/policy.json ~/master.json && ${send}`);
-    await operator.run(`jq '.revision += 1 | .later = 1' policy/policy.json > ~/master.json`);
-    expect(await operator.run(`! ${send}`)).toContain('refused by the image');
-    expect(await operator.run(`echo '{}' > ~/master.json && ${send}`)).toContain('checked by the image');
-    expect(await operator.run(ask)).toContain('app not registered');
-    await operator.run('docker compose stop');
-    expect(await operator.run(`docker inspect -f '{{.State.ExitCode}}' $(docker compose ps -aq)`)).toBe('0');
-  });
 });

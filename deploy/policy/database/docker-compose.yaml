@@ -1,10 +1,11 @@
-# A team's policy: PostgreSQL, two instances of the policy service, and a balancer before them
-# (docs/guides/team-policy.md). Whoever controls this machine, or administers this database, controls every key.
+# PostgreSQL, two instances of the policy service, and a balancer before them. `dstack policy setup` writes the files that
+# they need (docs/guides/policy-service.md).
+# Whoever controls this machine, or administers this database, controls every key.
 name: dstack-policy
 
 x-confined: &confined
   restart: unless-stopped
-  user: "${FILE_OWNER:?put the uid:gid that owns this folder into .env}"
+  user: "${FILE_OWNER:?run sh start, which puts the uid:gid that owns this folder into .env}"
   cap_drop: [ALL]
   security_opt: ["no-new-privileges:true"]
   logging:
@@ -37,7 +38,7 @@ x-instance: &instance
       - "https.get('https://127.0.0.1:8443/health', { rejectUnauthorized: false }, (response) => process.exit(response.statusCode === 200 && Date.parse(response.socket.getPeerCertificate().valid_to) > Date.now() ? 0 : 1))"
     interval: 10s
     timeout: 5s
-    start_period: 30s
+    start_period: 60s
   # After SIGTERM, requests have 10 seconds to finish. Docker's default would kill the service at that moment.
   stop_grace_period: 15s
   read_only: true
@@ -63,7 +64,9 @@ services:
       - { type: bind, source: ./private, target: /private, read_only: true }
       - { type: bind, source: ./service/pgpass, target: /service-pgpass, read_only: true }
       - { type: bind, source: ./pg_hba.conf, target: /etc/postgresql/pg_hba.conf, read_only: true }
-      - { type: bind, source: ./roles.sql, target: /docker-entrypoint-initdb.d/roles.sql, read_only: true }
+      # The image runs these two only when it finds the folder of the data empty.
+      - { type: bind, source: ./roles.sql, target: /docker-entrypoint-initdb.d/1-roles.sql, read_only: true }
+      - { type: bind, source: ./first-start.sql, target: /docker-entrypoint-initdb.d/2-first-start.sql, read_only: true }
 
   policy-a: *instance
   policy-b: *instance

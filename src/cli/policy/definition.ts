@@ -2,6 +2,7 @@ import { Command, InvalidArgumentError, Option } from 'commander';
 import { readGcpProject } from '../../attestation/platform-rules.js';
 import { PLATFORMS } from '../../attestation/tee-variant.js';
 import { readEnum } from '../../lib/encoding/enum.js';
+import { readHost } from '../../lib/encoding/host.js';
 import type { CommandResult } from '../command-result.js';
 import { epochArgument, hexArguments, once, oneHexArgument, optionValue, several } from '../option-values.js';
 import { addRootEvidenceOptions } from '../online-options.js';
@@ -10,6 +11,7 @@ import type { HistoryOptions } from './history.js';
 import type { ExportOptions, ImportOptions } from './transfer.js';
 import type { PolicyOptions } from './options.js';
 import type { ServeOptions } from './serve.js';
+import type { SetupOptions } from './setup/setup.js';
 
 /** Each command requires those of these options that it reads. */
 type Options = PolicyOptions & { appId: string; rootEpoch: number; to: number; measurement: string[]; all?: true };
@@ -75,7 +77,8 @@ export function policyCommand(askFleet: AskFleet | null): Command {
     );
   const policy = new Command('policy').description('the policy of a KMS, in a file or in PostgreSQL');
   const edits = [allow, revoke, ...epochCommands(confirmed), ...kmsCommands(confirmed), renumberCommand()];
-  for (const command of [...edits, list, ...databaseCommands(), serveCommand()]) policy.addCommand(command);
+  for (const command of [...edits, list, ...databaseCommands(), setupCommand(), serveCommand()])
+    policy.addCommand(command);
   return policy;
 }
 
@@ -220,6 +223,38 @@ function databaseCommands(): Command[] {
         run(options.json, async () => (await import('./history.js')).showHistory(await named(options))),
       ),
   ];
+}
+
+function setupCommand(): Command {
+  const names = (text: string, before?: readonly string[]) => several(nameArgument(text), before);
+  return new Command('setup')
+    .description('write the files of a policy service with its database, or renew their certificates')
+    .argument('<name...>', 'the DNS names or IP addresses of the service', names)
+    .option('--editor <login>', 'set a database up, with this first editor (default: only certificates)', loginArgument)
+    .option('--from <file>', 'the first revision of that database (default: an empty policy)', once)
+    .option('--database <name>', "a name of the database; may be repeated (default: the service's)", names)
+    .option('--json', 'print the result as JSON', false)
+    .addHelpText(
+      'after',
+      '\nIt writes pins.pem, secrets/ and policy-server/ in the current folder. Repeated, it only renews the certificates.\nExit status: 0 done, 1 refused, 2 unreadable or used wrongly, 3 another run is under way.',
+    )
+    .action((service: string[], options: SetupOptions & { json: boolean }) =>
+      run(options.json, async () => (await import('./setup/setup.js')).setUpPolicy(service, options, new Date())),
+    );
+}
+
+function nameArgument(text: string): string {
+  const name = optionValue(readHost)(text).toLowerCase().replace(/\.$/, '');
+  if (name.includes('%')) throw new InvalidArgumentError('A certificate cannot name the zone of an address.');
+  return name;
+}
+
+function loginArgument(text: string, before?: string): string {
+  if (!/^[a-z][a-z0-9_]{0,62}$/.test(text))
+    throw new InvalidArgumentError('It must begin with a lower-case letter, and have only those, digits and _.');
+  if (/^(pg_.*|postgres|public|none|standby|policy_(owner|service|editors))$/.test(text))
+    throw new InvalidArgumentError('The database needs that name for a role of its own.');
+  return once(text, before);
 }
 
 function serveCommand(): Command {

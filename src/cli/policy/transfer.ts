@@ -1,6 +1,6 @@
 // `dstack policy import` and `export`: between a file and a database.
 import { isDatabaseUrl } from '../../policy-service/database/database-url.js';
-import type { NewestRevision, StoredRevision } from '../../policy-service/database/policy-table.js';
+import type { NewestRevision, NewRevision, StoredRevision } from '../../policy-service/database/policy-table.js';
 import { extendedLineage } from '../../kms/policy/file/lineage.js';
 import { contentHash, readRevision, type Revision, writeRevision } from '../../kms/authorization/revision.js';
 import { CommandError } from '../../lib/errors/command-error.js';
@@ -70,6 +70,12 @@ export async function importPolicy(file: string, options: ImportOptions): Promis
   const undone = options.replace === undefined ? [] : await undoneWarnings(url, new PolicyDocument(text));
   const result = await compareAndSwap(url, (newest) => attemptImport(file, new PolicyDocument(text), newest, options));
   return undone.length === 0 ? result : { ...result, warnings: [...(result.warnings ?? []), ...undone] };
+}
+
+/** The row that the import of this file, or of an empty policy, stores in an empty database. */
+export function firstRevision(file: string | undefined): NewRevision {
+  const policy = file === undefined ? new PolicyDocument('{}\n') : loadPolicyFile(file);
+  return attemptImport(file ?? '', policy, null, { policy: '', dryRun: false }).next as NewRevision;
 }
 
 /** Among the changes of an import after a restore, nothing else tells a lost edit from one that is undone. */

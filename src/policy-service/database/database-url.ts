@@ -23,7 +23,7 @@ export interface DatabaseAddress {
   readonly files: Readonly<Partial<Record<(typeof FILES)[number], string>>>;
 }
 
-const FILES = ['sslrootcert', 'sslcert', 'sslkey'] as const;
+const FILES = ['sslrootcert', 'sslcert', 'sslkey', 'passfile'] as const;
 const PARAMETERS: readonly string[] = ['host', 'port', 'sslmode', 'target_session_attrs', ...FILES];
 /** All three mean `verify-full` here. */
 const TLS_MODES: readonly string[] = ['verify-full', 'verify-ca', 'require'];
@@ -63,7 +63,7 @@ export function readDatabaseUrl(text: string): DatabaseAddress {
 /** The same URL, with the paths in it made absolute. @throws FormatError */
 export function resolveDatabaseUrl(text: string, directory: string): string {
   readDatabaseUrl(text);
-  return text.replaceAll(/(?<=[?&](?:sslrootcert|sslcert|sslkey)=)[^&]*/g, (path) =>
+  return text.replaceAll(/(?<=[?&](?:sslrootcert|sslcert|sslkey|passfile)=)[^&]*/g, (path) =>
     path === 'system' ? path : encodeURIComponent(resolve(directory, readPath(decoded(path)))).replaceAll('%2F', '/'),
   );
 }

@@ -22,24 +22,28 @@ const MAX_FILE_BYTES = 1024 * 1024;
 /** libpq calls its default folder `localhost`. That folder is one of these, depending on who has built it. */
 const DEFAULT_FOLDERS: readonly string[] = ['/var/run/postgresql', '/run/postgresql', '/tmp'];
 
-/** The file is read for each login, so a password can be changed. @throws CommandError REFUSED */
-export async function passwordOf(login: Login, env: NodeJS.ProcessEnv): Promise<string> {
+/**
+ * The file is read for each login, so a password can be changed.
+ * @param passfile that of the URL
+ * @throws CommandError REFUSED
+ */
+export async function passwordOf(login: Login, env: NodeJS.ProcessEnv, passfile?: string): Promise<string> {
   let cause = '';
   try {
-    const password = env['PGPASSWORD'] || (await passwordIn(readPasswordFile(env), login));
+    const password = env['PGPASSWORD'] || (await passwordIn(readPasswordFile(env, passfile), login));
     if (password) return password;
   } catch (error) {
     if (!(error instanceof FileError && error.code === 'FILE_ABSENT')) cause = ` (${messageChain(error)})`;
   }
   throw new CommandError(
     'REFUSED',
-    `it asks for the password of ${login.user}: put that into ~/.pgpass or the file in PGPASSFILE, with mode 0600${cause}`,
+    `it asks for the password of ${login.user}: put that into ${passfile ?? '~/.pgpass or the file in PGPASSFILE'}, with mode 0600${cause}`,
   );
 }
 
 /** The main function of `pgpass` would pass over a file in silence, or complain on standard error. */
-function readPasswordFile(env: NodeJS.ProcessEnv): string {
-  const path = env['PGPASSFILE'] || join(env['HOME'] || userInfo().homedir, '.pgpass');
+function readPasswordFile(env: NodeJS.ProcessEnv, passfile: string | undefined): string {
+  const path = passfile || env['PGPASSFILE'] || join(env['HOME'] || userInfo().homedir, '.pgpass');
   const check = ({ mode }: Stats): void => {
     if ((mode & 0o077) !== 0) throw new CommandError('REFUSED', `${path} is open to other users`);
   };

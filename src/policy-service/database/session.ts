@@ -50,7 +50,7 @@ export const socketPathOf = ({ host, port }: DatabaseServer): string => join(hos
 
 export async function startSession(
   socket: Socket,
-  { database, user: named }: DatabaseAddress,
+  { database, user: named, files }: DatabaseAddress,
   server: DatabaseServer,
   ssl: ConnectionOptions | false,
   loginMs: number,
@@ -70,7 +70,7 @@ export async function startSession(
     ssl,
     // PGSSLNEGOTIATION would otherwise decide this.
     sslnegotiation: 'postgres',
-    password: () => passwordOf(login, process.env),
+    password: () => passwordOf(login, process.env, files.passfile),
     stream: () => Object.assign(socket, { connect }),
   };
   const client = new PlainClient(config);

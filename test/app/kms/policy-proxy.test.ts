@@ -1,11 +1,8 @@
 // What a proxy between a KMS and its policy service does to revisions. The oracle is the keys that the KMS releases.
-import { spawn } from 'node:child_process';
 import { once } from 'node:events';
-import { readFileSync } from 'node:fs';
 import { createServer, request } from 'node:http';
 import type { AddressInfo } from 'node:net';
 import { expect, it, onTestFinished, vi } from 'vitest';
-import { sparePort } from '../../../src/cli/dev/free-port.js';
 import { revoke } from '../../../src/cli/policy/command.js';
 import { renumber } from '../../../src/cli/policy/renumber.js';
 import { MAX_REVISION, SEEN_HEADER } from '../../../src/kms/authorization/revision.js';
@@ -46,8 +43,8 @@ it('a dropped header is named before any edit, and no newer revision passes with
   await expect.poll(complaints, SETTLED).toBe('');
 });
 
-it('after the highest revision, the steps of the guide that the KMS names bring it back', async () => {
-  const { kms, file, service, proxy, complaints } = await behindProxy();
+it('after the highest revision, a KMS releases nothing, and advises no renumbering', async () => {
+  const { kms, file, service, complaints } = await behindProxy();
   const honest = kms.policy;
   await renumber({ policy: file, json: true, after: MAX_REVISION - 1 });
   await hasSeen(kms, MAX_REVISION);
@@ -56,15 +53,5 @@ it('after the highest revision, the steps of the guide that the KMS names bring 
   await service?.restart(file);
   await expect.poll(complaints, SETTLED).toContain('"After the highest revision"');
   expect(await served(kms)).toEqual([false, false]);
-  const advice = await complaints();
-  expect(advice).not.toContain('renumber');
-
-  const guide = readFileSync(new URL('../../../docs/guides/policy-service-operations.md', import.meta.url), 'utf8');
-  const script = String(/# Leave the highest revision\n[^]*?```js.*\n([^]*?)```/.exec(guide)?.[1]);
-  const port = await sparePort();
-  const env = { REVISION: /with (\d+:\w{64})/.exec(advice)?.[1], SERVICE: service?.url, LISTEN: `127.0.0.1:${port}` };
-  const child = spawn(process.execPath, ['--input-type=module', '--eval', script], { env, stdio: 'inherit' });
-  onTestFinished(() => void child.kill());
-  proxy.target = `http://127.0.0.1:${port}`;
-  await expect.poll(() => served(kms), SETTLED).toEqual([true, false]);
+  expect(await complaints()).not.toContain('renumber');
 });

@@ -1,7 +1,6 @@
 // The remedy for a stolen key of the policy service, with the keys that a thief gets as the oracle. The tests run in order.
-import { execFileSync } from 'node:child_process';
-import { copyFileSync, cpSync, mkdirSync, readFileSync, rmSync, writeFileSync } from 'node:fs';
-import { join, resolve } from 'node:path';
+import { copyFileSync, cpSync, readFileSync, rmSync, writeFileSync } from 'node:fs';
+import { join } from 'node:path';
 import { afterAll, beforeAll, expect, it, vi } from 'vitest';
 import { type PolicyService, startPolicyService } from '../../../src/policy-service/policy-service.js';
 import { attestedPair, machineOf } from '../../../src/cli/dev/clients.js';
@@ -9,6 +8,7 @@ import { sparePort } from '../../../src/cli/dev/free-port.js';
 import { PracticeHost } from '../../../src/cli/dev/practice-host.js';
 import { type Machine, readMachines } from '../../../src/cli/fleet/folder/machines.js';
 import { editPolicy, setRevision } from '../../../src/cli/policy/edit.js';
+import { certificateIn, issueCertificate } from '../../support/deploy/policy-certificates.js';
 import { APP, Operator } from '../../support/fleet/operator.js';
 import { type Practice, startPractice } from '../../support/fleet/practice.js';
 import { instanceOf, policyCommand, version } from '../../support/policy-database.js';
@@ -36,15 +36,18 @@ afterAll(async () => {
 
 const at = (...names: string[]): string => join(practice.directory, ...names);
 
-function makeCertificates(folder: string, name = '127.0.0.1'): void {
-  mkdirSync(at(folder), { recursive: true });
-  execFileSync(resolve('deploy/policy/make-certificates'), [name], { cwd: at(folder) });
+const CA = 'secrets/policy-ca';
+
+/** Issues a certificate in a new folder, under a copy of the CA or of the spare of another. */
+function issueUnder(from: string, which: 'ca' | 'spare-ca', to: string): void {
+  for (const kind of ['key', 'pem']) cpSync(at(from, CA, `${which}.${kind}`), at(to, CA, `ca.${kind}`));
+  issueCertificate(at(to));
 }
 
 /** Makes the service's address lead to this policy, under the certificate in that folder. */
 async function serve(folder: string, policy = practice.policyFile): Promise<void> {
   await service?.stop();
-  const tls = { cert: at(folder, '127.0.0.1/cert.pem'), key: at(folder, '127.0.0.1/key.pem') };
+  const tls = certificateIn(at(folder));
   service = await startPolicyService({ policy, host: '127.0.0.1', port, tls });
 }
 
@@ -56,12 +59,9 @@ function pin(...files: string[]): void {
 
 /** The steps of the manual: the spare in `from` becomes the CA in `to`, and gets a new spare. */
 async function moveToSpare(from: string, to: string): Promise<void> {
-  mkdirSync(at(to));
-  for (const kind of ['key', 'pem']) copyFileSync(at(from, `spare-ca.${kind}`), at(to, `ca.${kind}`));
-  makeCertificates(to);
+  issueUnder(from, 'spare-ca', to);
   await serve(to);
-  makeCertificates(`${to}-spare`, 'unused');
-  pin(`${to}/ca.pem`, `${to}-spare/spare-ca.pem`);
+  pin(`${to}/pins.pem`);
 }
 
 const machine = (name: string): Machine =>
@@ -110,7 +110,7 @@ const codes = async (): Promise<string[]> =>
   JSON.parse(await operator.run('status --json')).findings.map(({ code }: { code: string }) => code);
 
 it('new pins alone leave the present key to the thief of a CA, and the commands say so', async () => {
-  makeCertificates('first');
+  issueCertificate(at('first'));
   await serve('first');
   pin('first/pins.pem');
   operator.edit(/^identity\..*/m, '');
@@ -134,19 +134,17 @@ it('new pins alone leave the present key to the thief of a CA, and the commands 
   firstKey = await keyOf('b', APP.composeHash);
   expect(firstKey).toMatch(KEY);
 
-  mkdirSync(at('thief'));
-  for (const file of ['ca.key', 'ca.pem']) copyFileSync(at('first', file), at('thief', file));
-  makeCertificates('thief');
+  issueUnder('first', 'ca', 'thief');
   expect(await loot('a', 'b', 'thief', 'first-policy.json')).toEqual([firstKey, expect.not.stringMatching(KEY)]);
 });
 
 it("after the manual's steps, neither that thief nor the thief of a server's key gets a new key", async () => {
-  cpSync(at('second/127.0.0.1'), at('server-thief/127.0.0.1'), { recursive: true });
+  cpSync(at('second/policy-server'), at('server-thief/policy-server'), { recursive: true });
   copyFileSync(practice.policyFile, at('second-policy.json'));
   const OF_FLEET = ['fleet.toml', 'kms-ca.pem', 'machines', 'retired', 'roots', 'secrets'];
   for (const name of OF_FLEET) cpSync(at(name), at('colleague', name), { recursive: true });
 
-  await moveToSpare('second-spare', 'third');
+  await moveToSpare('second', 'third');
   practice.removeReplicas('b', 'c');
   practice.addReplicas('d', 'e');
   await operator.run('rotate --leaked', 4);
@@ -175,14 +173,15 @@ it("after the manual's steps, neither that thief nor the thief of a server's key
 it("an instance that trusts only the spare believes no database with the stolen database's key", async (context) => {
   const server = await postgres(context);
   const present = (folder: string): Promise<void> => {
-    const copied = (name: string): string => server.file(name, readFileSync(at(folder, '127.0.0.1', name), 'utf8'));
+    const copied = (name: string): string =>
+      server.file(name, readFileSync(at(folder, 'policy-server/service', name), 'utf8'));
     return server.configure({ ssl: 'on', ssl_cert_file: copied('cert.pem'), ssl_key_file: copied('key.pem') });
   };
   const trusting = (file: string) => instanceOf(`${server.url()}?sslmode=verify-full&sslrootcert=${at(file)}`);
   writeFileSync(at('empty.json'), '{}');
   await policyCommand(`import ${at('empty.json')} --policy ${server.url()}`);
   await present('first');
-  const [before, after] = await Promise.all([trusting('first/pins.pem'), trusting('first/spare-ca.pem')]);
+  const [before, after] = await Promise.all([trusting('first/pins.pem'), trusting(`first/${CA}/spare-ca.pem`)]);
   expect([await before.decide(version(0)), await after.decide(version(0))]).toEqual(['refused', 503]);
   await present('second');
   await expect.poll(() => after.decide(version(0)), { timeout: 30_000 }).toBe('refused');

@@ -23,7 +23,7 @@ type Records = Pick<Picture, 'fleet' | 'machines' | 'retired' | 'roots' | 'newes
 type Pins = ReadonlyMap<string, readonly string[]>;
 
 const AUTH_API = 'settings.core.auth_api';
-const STEPS = 'see "Change the pins" in docs/guides/policy-service-operations.md';
+const STEPS = 'see "Change the pins" in docs/guides/policy-service.md';
 const endpointsSchema = z.array(
   z.union([
     z.string().transform((url) => ({ url, ca: '' })),

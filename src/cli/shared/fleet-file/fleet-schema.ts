@@ -137,7 +137,7 @@ const replica = z.strictObject({
 export const fleetSchema = z.strictObject({
   /**
    * The [live policy](docs/reference/fleet-file.md#the-policy-in-force), which the commands edit: the
-   * [URL of a database](docs/guides/team-policy.md#the-url), or the very file that is served. Leave it out for a chain or
+   * [URL of a database](docs/reference/policy-database.md#the-url), or the very file that is served. Leave it out for a chain or
    * a third-party policy service. The commands
    * then write each change into a file for a contract's signers, or print it for you to make.
    */
