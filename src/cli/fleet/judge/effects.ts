@@ -1,5 +1,6 @@
 // One cause often fails several checks. These functions shorten a report for people to the findings that name causes.
 // No decision depends on them, and the JSON of `status` has every problem.
+import { withRemedies } from '../../remedies.js';
 import { type Code, type Fact, factOf, type Finding } from '../finding.js';
 import { isReplacingRoot } from '../leak/open-leak.js';
 import type { Picture } from '../state/picture.js';
@@ -105,7 +106,9 @@ function followsFromOldPolicy(
   const replica = replicas.filter(answersOnAdminPort).find(({ name }) => name === subject);
   if (replica === undefined) return false;
   if (['POLICY_DIFFERS', 'POLICY_BEHIND', 'REVISION_LOST'].includes(cause.code) && code === 'WARNING')
-    return replica.port.status.checks.some((check) => check.name === 'policy' && text.endsWith(textOfCheck(check)));
+    return replica.port.status.checks.some(
+      (check) => check.name === 'policy' && text.endsWith(withRemedies(textOfCheck(check))),
+    );
   const showsOldCopy = cause.code === 'REVISION_LOST' || cause.code === 'RETIRED_KMS_ALLOWED';
   return showsOldCopy && (code === 'NOT_READY' || code === 'EPOCHS') && isRefusedByPolicy(replica);
 }
