@@ -101,7 +101,7 @@ it('an old connection outlasts a refused login, but not the CA that has vouched 
   expect(await store.revision()).toBe(1);
   await expect.poll(() => store.warnings.join(), SOON).toContain('the old one stays in use');
   expect(await store.revision()).toBe(1);
-  copyFileSync(join(cwd, 'spare-ca.pem'), join(cwd, 'pins.pem'));
+  copyFileSync(join(cwd, 'secrets/policy-ca/spare-ca.pem'), join(cwd, 'pins.pem'));
   age();
   await expect.poll(store.revision, SOON).toContain('certificate');
 });
