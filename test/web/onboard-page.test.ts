@@ -27,7 +27,7 @@ async function commandFor(page: Page, id: string, ...options: readonly string[])
   const [code] = /[A-Z]+(?:_[A-Z]+)+/.exec(await text(page, id)) ?? [];
   const manual = readFileSync(join(checkout, 'docs/reference/refusals.md'), 'utf8').split('\n');
   const quoted = manual.find((row) => row.startsWith(`| \`${code}\``))?.split('`') ?? [];
-  return ['dstack ', ...options].map((start) => quoted.find((part) => part.startsWith(start))).join(' ');
+  return ['dstack ', ...options].map((prefix) => quoted.find((part) => part.startsWith(prefix))).join(' ');
 }
 
 /** Saves what the page's link downloads. */

@@ -27,7 +27,8 @@ const SIMULATED_CORE = {
 /** What every reader of the guides puts in place of their words. */
 const OWN = {
   // The site's policy service reads a file of the laptop, and is behind the usual port.
-  'postgresql://alice@policy.example.com/policy?sslmode=verify-full&sslrootcert=pins.pem&passfile=secrets/pgpass': '~/policy.json',
+  'postgresql://alice@policy.example.com/policy?sslmode=verify-full&sslrootcert=pins.pem&passfile=secrets/pgpass':
+    '~/policy.json',
   'policy.example.com:8443': 'policy.example.com',
   '~/.local/lib/node_modules/dstack-node': CHECKOUT,
   '<MRENCLAVE of the key provider>': LOCAL_KEY_PROVIDER,
