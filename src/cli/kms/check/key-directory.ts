@@ -1,3 +1,4 @@
+import { withRemedies } from '../../remedies.js';
 import { existsSync } from 'node:fs';
 import type { KmsConfig } from '../../../kms/config/kms-config.js';
 import { whyUnwritable } from '../../../lib/files/why-unwritable.js';
@@ -17,7 +18,10 @@ import { unlessAbsent } from '../../../lib/files/read-file.js';
 export async function tryKeyDirectory(config: KmsConfig, file: string | null = null): Promise<Trial> {
   const found = await inspect(config);
   const option = file === null ? '' : ` --config ${shellWord(file)}`;
-  return { ...found, says: found.says.replaceAll(/(?<=`)dstack kms [^`]+/g, (command) => command + option) };
+  return {
+    ...found,
+    says: withRemedies(found.says).replaceAll(/(?<=`)dstack kms [^`]+/g, (command) => command + option),
+  };
 }
 
 export async function hasStoredKeys(config: KmsConfig): Promise<boolean> {
