@@ -124,7 +124,7 @@ it('leaves a root when the last stay ends, also while idle, and returns only on 
   await kms.start();
   await expect(kms.key(STAYS)).rejects.toThrow('but this KMS has moved all applications to a later root');
   expect(await handshake({})).toMatchObject({ root: 1 });
-  expect((await kms.epochs()).problems.join()).toContain('rollback --root-epoch 0');
+  expect((await kms.epochs()).problems.join()).toContain('[STAY_NOT_CONFIRMED root_epoch=0 ');
   await kms.epochs('RollBackEpoch', { root_epoch: 0 });
   expect([(await kms.key(STAYS)).rootEpoch, (await kms.key(FOLLOWS)).rootEpoch]).toEqual([0, 1]);
 });
