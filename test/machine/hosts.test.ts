@@ -77,7 +77,9 @@ describe('host maintenance', () => {
         `jq '.kms |= {mrAggregated, devices: ${JSON.stringify(listed)}}' ~/policy.json >~/new && cat ~/new >~/policy.json`,
       );
     await confine(devices.slice(0, 2));
-    expect(await refusedApply()).toMatch(new RegExp(`kms-3 got no keys: .*allow the device ${devices[2]} by \\S+$`));
+    expect(await refusedApply()).toMatch(
+      new RegExp(`kms-3 got no keys: .*allow the device ${devices[2]}\\. The steps are in \\S+$`),
+    );
     await confine(devices);
     expect(await operator.run('dstack fleet apply')).toMatch(
       /Warning: .*one round of host updates can destroy the last copy of that root/,
