@@ -2,7 +2,6 @@ import { Command, InvalidArgumentError, Option } from 'commander';
 import { readGcpProject } from '../../attestation/platform-rules.js';
 import { PLATFORMS } from '../../attestation/tee-variant.js';
 import { readEnum } from '../../lib/encoding/enum.js';
-import { readHost } from '../../lib/encoding/host.js';
 import type { CommandResult } from '../command-result.js';
 import { epochArgument, hexArguments, once, oneHexArgument, optionValue, several } from '../option-values.js';
 import { addRootEvidenceOptions } from '../online-options.js';
@@ -226,13 +225,12 @@ function databaseCommands(): Command[] {
 }
 
 function setupCommand(): Command {
-  const names = (text: string, before?: readonly string[]) => several(nameArgument(text), before);
   return new Command('setup')
     .description('write the files of a policy service with its database, or renew their certificates')
-    .argument('<name...>', 'the DNS names or IP addresses of the service', names)
+    .argument('<name...>', 'the DNS names or IP addresses of the service')
     .option('--editor <login>', 'set a database up, with this first editor (default: only certificates)', loginArgument)
     .option('--from <file>', 'the first revision of that database (default: an empty policy)', once)
-    .option('--database <name>', "a name of the database; may be repeated (default: the service's)", names)
+    .option('--database <name>', "a name of the database; may be repeated (default: the service's)", several)
     .option('--json', 'print the result as JSON', false)
     .addHelpText(
       'after',
@@ -241,12 +239,6 @@ function setupCommand(): Command {
     .action((service: string[], options: SetupOptions & { json: boolean }) =>
       run(options.json, async () => (await import('./setup/setup.js')).setUpPolicy(service, options, new Date())),
     );
-}
-
-function nameArgument(text: string): string {
-  const name = optionValue(readHost)(text).toLowerCase().replace(/\.$/, '');
-  if (name.includes('%')) throw new InvalidArgumentError('A certificate cannot name the zone of an address.');
-  return name;
 }
 
 function loginArgument(text: string, before?: string): string {

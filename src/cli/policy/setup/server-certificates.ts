@@ -1,6 +1,9 @@
 // Chooses the names of the service and of the database, and writes their certificates into policy-server/.
 import { existsSync, globSync } from 'node:fs';
 import { join } from 'node:path';
+import { readHost } from '../../../lib/encoding/host.js';
+import { CommandError } from '../../../lib/errors/command-error.js';
+import { readNamed } from '../../run-command.js';
 import { keep } from '../../shared/fleet-folder/disk.js';
 import { type PinnedAuthority, readCertificate } from './authority.js';
 import { certifyServer, DAYS, keyPem, namesIn, newKey } from './certificates.js';
@@ -57,4 +60,11 @@ export async function writeCertificates(names: ServerNames, ca: PinnedAuthority,
     made.push(`Made ${folder}/cert.pem with its key.pem, for ${own.join(', ')}.${lifetime}`);
   }
   return made;
+}
+
+/** A name that the operator has typed, as a certificate has it. @throws CommandError USAGE */
+export function readServerName(text: string): string {
+  const name = readNamed(text, () => readHost(text));
+  if (name.includes('%')) throw new CommandError('USAGE', `${text} has a zone, which a certificate cannot name`);
+  return name.toLowerCase().replace(/\.$/, '');
 }

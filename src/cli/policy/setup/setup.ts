@@ -7,7 +7,13 @@ import { firstRevision } from '../transfer.js';
 import { openAuthority } from './authority.js';
 import { hasComposeFile, isSetUp, writeDatabaseFiles } from './database-files.js';
 import { EDITOR_PGPASS, makePrivateFolder, PINS, SERVER } from './files.js';
-import { earlierDatabases, type ServerNames, serverNames, writeCertificates } from './server-certificates.js';
+import {
+  earlierDatabases,
+  readServerName,
+  type ServerNames,
+  serverNames,
+  writeCertificates,
+} from './server-certificates.js';
 
 export interface SetupOptions {
   readonly editor?: string;
@@ -25,16 +31,17 @@ export async function setUpPolicy(
 ): Promise<CommandResult> {
   if (options.from !== undefined && options.editor === undefined)
     throw new CommandError('USAGE', '--from fills a new database, so give --editor too');
+  const given = { service: service.map(readServerName), database: (options.database ?? []).map(readServerName) };
   await makePrivateFolder(SERVER);
-  return withEditLock(SERVER, () => writeFiles(service, options, now));
+  return withEditLock(SERVER, () => writeFiles(given, options, now));
 }
 
-async function writeFiles(service: readonly string[], options: SetupOptions, now: Date): Promise<CommandResult> {
+async function writeFiles(given: ServerNames, options: SetupOptions, now: Date): Promise<CommandResult> {
   const isRenewal = isSetUp();
   const editor = isRenewal ? undefined : options.editor;
   if (editor !== undefined) assertNoDatabase();
   const first = editor === undefined ? null : firstRevision(options.from);
-  const names = serverNames({ service, database: options.database ?? [] }, isRenewal || editor !== undefined);
+  const names = serverNames(given, isRenewal || editor !== undefined);
 
   const ca = await openAuthority(now);
   const made = [...ca.news, ...(await writeCertificates(names, ca, now))];
