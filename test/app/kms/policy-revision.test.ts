@@ -91,7 +91,8 @@ describe.each(['own file', 'service'] as const)('%s', (where) => {
     };
     await restore(snapshot);
     const failed = { status: 'failed', says: expect.stringContaining('[POLICY_LACKS_REVISION revision=2]') };
-    expect(await rows()).toMatchObject([failed, failed]);
+    const withRemedy = { status: 'failed', says: expect.stringContaining('dstack policy renumber --after 2') };
+    expect(await rows()).toMatchObject([withRemedy, failed]);
     await restore(JSON.stringify({ ...JSON.parse(newest), revision: 3 }));
     expect(await rows()).toMatchObject([{ status: 'ok' }, { status: 'ok' }]);
     expect(record()).toBe(before);

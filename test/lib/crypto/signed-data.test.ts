@@ -23,11 +23,15 @@ const SIGNS =
   /\b(?:taggedReportData|signMessage|signPurpose|signSecp256k1\w*|createHmac)\(|(?:[kK]ey|signer|p256)\.sign\((?!algorithm|\{)|new SignJWT|export function (?!is)\w+ReportData\(/;
 /** These sign what their callers give them, or nothing that leaves the machine. */
 const PRIMITIVES = /^lib\/crypto\/(?:sign-message|secp256k1[\w-]*|hkdf|p256)\.ts$|^attester\/tpm\/salted-session\.ts$/;
+/** Its HMAC makes PostgreSQL's verifier of a password, and is no signature. */
+const PASSWORD_HASH = 'cli/policy/setup/first-start.ts';
 /** Labels of key derivations and names of platforms, in files that also sign. */
 const NO_TAGS = /^dstack-(?:identity-v1|guest-v1-key|tdx|gcp-tdx|amd-sev-snp|nitro-enclave|aws-nitro-tpm|pod)$/;
 
 it('lists every file that signs or makes report data', () => {
-  const signing = [...sources].filter(([path, text]) => SIGNS.test(text) && !PRIMITIVES.test(path));
+  const signing = [...sources].filter(
+    ([path, text]) => SIGNS.test(text) && !PRIMITIVES.test(path) && path !== PASSWORD_HASH,
+  );
   expect(signing.length).toBeGreaterThan(20);
   expect(signing.map(([path]) => path).filter((path) => !listedFiles.includes(path))).toEqual([]);
   expect(listedFiles.filter((path) => !sources.has(path))).toEqual([]);
