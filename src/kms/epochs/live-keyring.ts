@@ -21,6 +21,8 @@ const WORTH_REPLACING = 365 * 86_400;
 
 interface KeyringServices extends RootServices {
   readonly served: ServedEpochs;
+  /** Told the response of the policy by which a later root is about to become current. */
+  readonly onActivation?: (registry: CurrentRoot) => void;
 }
 
 /** The roots of a running KMS. Changes happen one at a time, and on the disk before anything is served with them. */
@@ -61,6 +63,7 @@ export class LiveKeyring {
       const refusal =
         served.rootRollback(this.keyring, wanted.rootEpoch) ?? served.rootConflict(this.keyring, wanted.rootEpoch);
       if (refusal !== null) throw invalidArgument(refusal);
+      this.#services.onActivation?.(wanted);
       await this.#switchTo(wanted.rootEpoch, oldestRootOf(wanted));
       this.#services.log.warn({ epoch: wanted.rootEpoch }, `activated root epoch ${wanted.rootEpoch}`);
     });

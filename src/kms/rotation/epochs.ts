@@ -4,7 +4,7 @@ import type { AttestationVerifier } from '../../attestation/evidence/attestation
 import { messageChain } from '../../lib/errors/base.js';
 import { diagnosed } from '../../lib/errors/diagnostic.js';
 import type { AdmissionRules } from '../admission/admit.js';
-import { type AppAuthorizer, type KeyEpochs, oldestRootOf } from '../authorization/app-authorizer.js';
+import { type AppAuthorizer, type CurrentRoot, type KeyEpochs, oldestRootOf } from '../authorization/app-authorizer.js';
 import type { EnvEncryptKeyDependencies } from '../release/env-encrypt-key.js';
 import type { StoredKeySet } from '../keys/key-store.js';
 import type { Keyring } from '../keys/keyring.js';
@@ -91,7 +91,9 @@ export class Epochs {
     const { authorizer, forAnybody = authorizer } = policy;
     this.#services = services;
     this.served = served;
-    this.live = new LiveKeyring(stored, first, services, async (changed) => {
+    // An administrator's call activates too. The follower would take its own older response for a policy that went back.
+    const onActivation = (registry: CurrentRoot): void => this.follower.remember(registry);
+    this.live = new LiveKeyring(stored, first, { ...services, onActivation }, async (changed) => {
       await services.serve(changed);
       // `prepare` takes the keyring's lock, so it must run after this change has ended.
       setImmediate(() => void this.#nextActivation.prepare());

@@ -63,7 +63,7 @@ export class RootFollower {
    */
   readonly observe = (registry: CurrentRoot | undefined): Promise<void> | void => {
     const { keyring } = this.#live;
-    this.#rememberRegistry(registry);
+    this.remember(registry);
     if (registry === undefined) return undefined;
     this.#fetchIfMissing(keyring, registry);
     return this.#activateIfDue(keyring, registry);
@@ -107,7 +107,7 @@ export class RootFollower {
    * Keeps what the policy has said of the roots. It adds the readiness check when the policy begins to name roots, or
    * when the first response names none although this KMS has served a later root than the first.
    */
-  #rememberRegistry(registry: CurrentRoot | undefined): void {
+  remember(registry: CurrentRoot | undefined): void {
     const { served, readiness } = this.#services;
     const beginsToNameRoots = registry !== undefined && this.#registry === undefined;
     const lacksServedRoot = registry === undefined && !this.#hasResponse && served.rootEpoch > 0;

@@ -1,5 +1,4 @@
 // One fleet on a chain, in order. A Safe sends the files that the commands write, through a timelock.
-import { setTimeout as delay } from 'node:timers/promises';
 import { globSync } from 'node:fs';
 import { dirname, join } from 'node:path';
 import { setTimeout as sleep } from 'node:timers/promises';
@@ -50,11 +49,6 @@ async function finish(command: string, expected = 0): Promise<string> {
   for (let repeats = 0; repeats < 5; repeats++) {
     const { status, text } = await operator.start(command);
     if (status === 4 && text.includes('not in force yet')) continue;
-    // Commands in such quick succession can use up the requests that a KMS allows for public calls.
-    if (status === 3 && text.includes('all its requests for public calls')) {
-      await delay(2_000);
-      continue;
-    }
     expect(status, text).toBe(expected);
     return text;
   }

@@ -23,6 +23,11 @@ export class Allowance {
     return SLOTS - this.#returns.length;
   }
 
+  /** Gives every slot back. */
+  refill(): void {
+    this.#returns = [];
+  }
+
   /** @returns false when the request must not be sent */
   take(mayOverdraw: boolean): boolean {
     if (this.left <= (mayOverdraw ? -OVERDRAFT : 0)) return false;

@@ -71,8 +71,12 @@ export class PublicResults {
     return kept(reading, appId, read).finally(() => (this.#promised -= cost));
   }
 
-  /** Goes on with the blocks of a release, which has found other roots there. */
+  /**
+   * Goes on with the blocks of a release, which has found other roots there. This reading cannot wait for its requests,
+   * and without them every replica would fail its probes. Only the contract's owner changes the roots.
+   */
   follow(round: Round): void {
+    for (const allowance of this.#chain.allowances) allowance.refill();
     this.#begin(this.#chain.adopted(round));
   }
 

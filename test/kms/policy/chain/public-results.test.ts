@@ -167,3 +167,15 @@ it('public calls also catch up from blocks that only a probe has read', async ()
   const answers = await Promise.all([forAnybody.currentRoot(), forAnybody.currentRoot()]);
   expect(answers).toMatchObject([{ rootEpoch: 4 }, { rootEpoch: 4 }]);
 });
+
+it('public calls follow an activation although they have had all their requests', async () => {
+  const { later } = await counted();
+  await addRoot(node, 5);
+  await listKms(5n);
+  const policy = later();
+  for (let id = 1; id <= 20; id++) await policy.appEpoch(filled(id, 20).slice(2), `sender ${id}`).catch(() => 0);
+  await policy.forAnybody.authorizeKms(MACHINE, 'kms_serve');
+  await activateRoot(node, 5);
+  await later().authorizeKms(MACHINE, 'kms_serve');
+  expect(await later(0).forAnybody.authorizeKms(MACHINE, 'kms_serve')).toMatchObject({ epochs: { rootEpoch: 5 } });
+});
