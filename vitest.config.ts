@@ -5,8 +5,9 @@ import { join } from 'node:path';
 import { defineConfig, type TestUserConfig } from 'vitest/config';
 import { BaseSequencer, type TestSpecification } from 'vitest/node';
 import { capturePath, CAPTURES } from './test/support/conformance.js';
+import { waitingFiles } from './test/support/long-files.js';
 import { ExercisedReporter } from './test/support/native/exercised-reporter.js';
-import { isSample, sampleOf } from './test/support/sample.js';
+import { isSample } from './test/support/sample.js';
 import { ShortReporter } from './test/support/short-reporter.js';
 
 /** `npm test -- slow` runs these, and `npm test` all others. */
@@ -33,11 +34,6 @@ const OTHER_SUITES = [
   'test/{cloud,conformance,dependencies,interop,deploy/kms,deploy/nitro,machine}/**',
   '**/node_modules/**',
 ];
-
-/** Each of these takes one fleet from its set-up to a leak, under another kind of policy. A sample has two of them. */
-const FLEET_LIVES = ['life', 'two-copies', 'team', 'chain'].map((name) => `test/cli/fleet/${name}.test.ts`);
-const sampledLives = sampleOf('lives of a fleet', FLEET_LIVES, 2);
-const OTHER_LIVES = FLEET_LIVES.filter((file) => !sampledLives.includes(file));
 
 const USUAL: TestUserConfig = {
   include: ['test/**/*.test.ts'],
@@ -86,7 +82,7 @@ const ON_MACHINES: TestUserConfig = {
 const SUITES: Readonly<Record<string, TestUserConfig>> = {
   test: USUAL,
   quick: { ...USUAL, exclude: [...OTHER_SUITES, ...SLOW_SUITES] },
-  slow: { ...USUAL, include: SLOW_SUITES, exclude: [...OTHER_SUITES, ...OTHER_LIVES] },
+  slow: { ...USUAL, include: SLOW_SUITES, exclude: [...OTHER_SUITES, ...waitingFiles('slow')] },
   conformance: { ...USUAL, include: ['test/conformance/**/*.test.ts'], exclude: [], reporters: ['default'] },
   dependencies: {
     ...USUAL,
@@ -103,7 +99,7 @@ const SUITES: Readonly<Record<string, TestUserConfig>> = {
     ...ON_MACHINES,
     include: ['test/machine/*.test.ts'],
     // It waits for certificates to end, and the other suites have its scenarios as plain processes.
-    exclude: isSample() ? ['test/machine/mutual-tls.test.ts'] : [],
+    exclude: isSample() ? ['test/machine/mutual-tls.test.ts', ...waitingFiles('machine')] : [],
   },
   cloud: { ...ON_MACHINES, include: ['test/cloud/*.test.ts'] },
   enclave: {
@@ -142,6 +138,8 @@ export default defineConfig(({ mode }) => {
     console.error(`No conformance vectors in ${CAPTURES}. Set DSTACK_VECTORS to the folder that has them.`);
     process.exit(1);
   }
+  if (isSample() && (mode === 'slow' || mode === 'machine'))
+    console.error(`NOT RUN in this sample: ${waitingFiles(mode).length} files of test/support/long-files.ts.`);
   // All suites transform the same sources.
   return { root: import.meta.dirname, test: { ...test, fsModuleCache: true } };
 });

@@ -3,6 +3,7 @@ import assert from 'node:assert/strict';
 import { existsSync, readdirSync } from 'node:fs';
 import { join } from 'node:path';
 import { test } from 'node:test';
+import { sampleOf } from '../../test/support/sample.ts';
 import { tryAdoption } from './adoption.ts';
 import { buildRelease } from './build-release.ts';
 import { Checkout, type Releases } from './checkout.ts';
@@ -33,7 +34,8 @@ function observed(version: string): Promise<Observed> {
 void test('each SDK that has changed since the last release has a higher version', () =>
   assert.deepEqual(sdkVersionProblems(REPOSITORY, commit), []));
 
-for (const version of versions)
+// Each takes minutes, so a sample has the last release and one earlier.
+for (const version of [...sampleOf('earlier releases', versions.slice(0, -1), 1), last])
   void test(`${version}, its stored data opens`, async () => {
     const recorded = readFacts(recordOf(version, 'stored'));
     assert.notEqual(recorded.length, 0);

@@ -1,4 +1,6 @@
+import { existsSync } from 'node:fs';
 import { expect, it, vi } from 'vitest';
+import { LONG_FILES, waitingFiles } from '../support/long-files.js';
 import { isSampled, sampleOf } from '../support/sample.js';
 
 const CASES = Array.from({ length: 20 }, (_, index) => index);
@@ -18,4 +20,15 @@ it('repeats the choice of a seed, and reaches every case over many seeds', () =>
   expect(new Set(all.flatMap(({ listed }) => listed))).toEqual(new Set(CASES));
   expect(new Set(all.flatMap(({ met }) => met))).toEqual(new Set(CASES));
   expect(all.flatMap(({ met }) => met).length / (50 * CASES.length)).toBeCloseTo(1 / 4, 1);
+});
+
+it('gives every long file its turn, and leaves none out without a seed', () => {
+  const running = (seed: string) => {
+    vi.stubEnv('TEST_SAMPLE', seed);
+    return new Set(LONG_FILES).difference(new Set([...waitingFiles('slow'), ...waitingFiles('machine')]));
+  };
+  expect([...running('')]).toEqual(LONG_FILES);
+  expect(LONG_FILES.filter((file) => !existsSync(file))).toEqual([]);
+  const turns = Array.from({ length: 30 }, (_, seed) => running(`commit ${seed}`));
+  expect(turns.reduce((all, turn) => all.union(turn))).toEqual(new Set(LONG_FILES));
 });

@@ -22,3 +22,10 @@ export function sampleOf<Case>(name: string, cases: readonly Case[], count: numb
 export function isSampled(name: string, every: number): boolean {
   return lot(name) < 1 / every;
 }
+
+const TURNS = 4;
+
+/** Whether the case at `index` of a list runs. A sample has every fourth, from a place that it chooses. */
+export function isInTurn(name: string, index: number): boolean {
+  return !isSample() || index % TURNS === Math.floor(lot(name) * TURNS);
+}
