@@ -48,8 +48,10 @@ function* clientFaults({ document, services }: Compose, byVolume: ReadonlyMap<st
       if (hasRight(tableOf(services.get(lender))))
         yield `services.${name}.volumes_from: that also gives it all keys, sockets and tokens that ${lender} has; mount each volume that it needs by its name`;
     const mounts = agentMountsOf(service);
-    for (const { source, isReadOnly } of mounts) {
+    for (const { source, target, isReadOnly } of mounts) {
       unused.delete(source);
+      if (target.endsWith('.sock'))
+        yield `services.${name}.volumes: the volume ${source} is a folder, so ${target} would be no socket; mount it at /run/dstack`;
       if (!isReadOnly)
         yield `services.${name}.volumes: it could replace the agent's socket or files in the volume ${source}; add :ro to that mount`;
     }

@@ -71,6 +71,7 @@ it.each<[string, Change]>([
   ['web.volumes', withRights({ volumes: ['own:/run/dstack:ro', 'dstack:/run/all:ro'] })],
   ['web.volumes', withRights({ volumes: ['own:/run/dstack:ro', `${SHARED}:ro`] })],
   ['web.volumes', { web: { volumes: [VOLUME] } }],
+  ['web.volumes', { web: { volumes: ['dstack:/var/run/dstack.sock:ro'] } }],
   ['web.volumes', withRights({ volumes: ['own:/run/dstack:ro', '/var/lib/docker:/backup:ro'] })],
   ['web.volumes', withRights({ ...OWN, privileged: true })],
   ['web.volumes', withRights({ ...OWN, pid: 'service:dstack-agent' })],
