@@ -26,6 +26,7 @@ export class Governance {
   readonly safe: Hex;
   readonly timelock: Hex;
   readonly multiSend: Hex;
+  /** The timelock's first delay. */
   readonly delaySeconds: number;
   readonly #chain: DevelopmentChain;
   readonly #signers: readonly Hex[];
@@ -93,8 +94,9 @@ export class Governance {
         : [this.multiSend, 0n, multiSendData(calls), DELEGATE_CALL];
     // Without gas limits or refunds, the whole transaction reverts with its call.
     const transaction = [...action, 0n, 0n, 0n, ZERO_ADDRESS, ZERO_ADDRESS];
-    const nonce = await this.#readSafe<bigint>('nonce()', 'uint256');
-    const hash = await this.#readSafe<Hex>(
+    const nonce = await this.#read<bigint>(this.safe, 'nonce()', 'uint256');
+    const hash = await this.#read<Hex>(
+      this.safe,
       `getTransactionHash(${SAFE_TRANSACTION},uint256)`,
       'bytes32',
       ...transaction,
@@ -116,13 +118,13 @@ export class Governance {
     const types = 'address,uint256,bytes,bytes32,bytes32';
     const toTimelock = (name: string, ...values: AbiValue[]): Promise<Receipt> =>
       this.send([{ to: this.timelock, data: contractFunction(name)(...values).data }]);
-    await toTimelock(`schedule(${types},uint256)`, ...operation, BigInt(this.delaySeconds));
+    await toTimelock(`schedule(${types},uint256)`, ...operation, await this.#presentDelay());
     return () => toTimelock(`execute(${types})`, ...operation);
   }
 
-  /** Moves the chain's clock ahead of the machine's, and mines a block. */
+  /** Moves the chain's clock ahead by the timelock's present delay, and mines a block. */
   async passDelay(): Promise<void> {
-    await this.#chain.rpc('evm_increaseTime', this.delaySeconds);
+    await this.#chain.rpc('evm_increaseTime', Number(await this.#presentDelay()));
     await this.#chain.rpc('anvil_mine');
   }
 
@@ -137,9 +139,13 @@ export class Governance {
     for (const accept of acceptances) await accept();
   }
 
-  async #readSafe<T>(signature: string, returns: string, ...args: AbiValue[]): Promise<T> {
+  #presentDelay(): Promise<bigint> {
+    return this.#read(this.timelock, 'getMinDelay()', 'uint256');
+  }
+
+  async #read<T>(to: Hex, signature: string, returns: string, ...args: AbiValue[]): Promise<T> {
     const call = contractFunction<AbiValue[], T>(signature, returns)(...args);
-    return call.decode(await this.#chain.rpc('eth_call', { from: OWNER, to: this.safe, data: call.data }, 'latest'));
+    return call.decode(await this.#chain.rpc('eth_call', { from: OWNER, to, data: call.data }, 'latest'));
   }
 }
 

@@ -56,11 +56,12 @@ export class Chain {
     this.#providers = providers;
   }
 
-  static async start(cas: PublicCas): Promise<Chain> {
+  /** @param delaySeconds the timelock's first delay */
+  static async start(cas: PublicCas, delaySeconds = DELAY_SECONDS): Promise<Chain> {
     const anvil = await startAnvil(NODE_OPTIONS);
     // No provider searches the whole chain in one request.
     await new DevelopmentChain(anvil.url).rpc('anvil_mine', LOG_RANGE, 0);
-    const governance = await Governance.deploy(anvil.url, DELAY_SECONDS);
+    const governance = await Governance.deploy(anvil.url, delaySeconds);
     const providers = new Providers(cas, anvil.url);
     await providers.start();
     return new Chain(anvil, governance, providers);
