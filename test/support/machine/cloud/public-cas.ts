@@ -6,14 +6,15 @@ import { join } from 'node:path';
 export const CA_NAMES = ['a', 'b', 'c', 'd'] as const;
 export type CaName = (typeof CA_NAMES)[number];
 
-/** Four roots that everybody trusts. Like public CAs, each issues through an intermediate, and for any name. */
+/** Four roots of four organisations, which everybody trusts. Like public CAs, each issues through an intermediate, and for any name. */
 export class PublicCas {
   readonly #folder = mkdtempSync(join(tmpdir(), 'cas-'));
 
   constructor() {
     for (const ca of CA_NAMES) {
-      this.#certify(ca, `Public Root ${ca.toUpperCase()}`);
-      this.#certify(`${ca}-issuer`, `Public Issuer ${ca.toUpperCase()}`, ca);
+      const letter = ca.toUpperCase();
+      this.#certify(ca, `/O=Public CA ${letter}/CN=Public Root ${letter}`);
+      this.#certify(`${ca}-issuer`, `/O=Public CA ${letter}/CN=Public Issuer ${letter}`, ca);
     }
   }
 
@@ -24,7 +25,7 @@ export class PublicCas {
   /** @returns the options of a TLS server, which sends its chain without the root */
   issue(ca: CaName, hosts: readonly string[]): { readonly key: string; readonly cert: string } {
     const names = `subjectAltName=${hosts.map((host) => `DNS:${host}`).join(',')}`;
-    this.#certify('server', String(hosts[0]), `${ca}-issuer`, [
+    this.#certify('server', `/CN=${hosts[0]}`, `${ca}-issuer`, [
       names,
       'basicConstraints=CA:FALSE',
       'extendedKeyUsage=serverAuth',
@@ -32,11 +33,16 @@ export class PublicCas {
     return { key: this.#read('server.key'), cert: this.#read('server.pem') + this.#read(`${ca}-issuer.pem`) };
   }
 
-  #certify(file: string, name: string, issuer?: string, extensions = ['keyUsage=critical,keyCertSign,cRLSign']): void {
+  #certify(
+    file: string,
+    subject: string,
+    issuer?: string,
+    extensions = ['keyUsage=critical,keyCertSign,cRLSign'],
+  ): void {
     const args = [
       ...'req -x509 -newkey ec -pkeyopt ec_paramgen_curve:P-256 -noenc -days 3650'.split(' '),
       ...`-keyout ${file}.key -out ${file}.pem -subj`.split(' '),
-      `/CN=${name}`,
+      subject,
       ...(issuer === undefined ? [] : ['-CA', `${issuer}.pem`, '-CAkey', `${issuer}.key`]),
       ...extensions.flatMap((extension) => ['-addext', extension]),
     ];
