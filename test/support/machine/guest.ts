@@ -10,7 +10,7 @@ import { agentTrustFiles } from './agent-service.js';
 import { GATEWAY_URL } from './gateway.js';
 import { GATEWAY_CERTIFICATE, type Launch, LAUNCH_FILE, TO_HOST, TUNNEL_KEY } from './guest/launch.js';
 import { type Host, newHost } from './host.js';
-import { type Additions, Machine } from './machine.js';
+import { type Additions, Machine, type MachineOptions } from './machine.js';
 import { OS_IMAGES, type OsImageName, type Shape, vmConfigs } from './os-images.js';
 import { VENDOR_SETTINGS, vendorFiles } from './vendors.js';
 
@@ -47,10 +47,16 @@ export class Guest extends Machine {
   readonly #vtpm = randomUUID();
   readonly #instanceSeed = randomBytes(20).toString('hex');
 
-  constructor(name: string, deployment: Deployment, host = newHost('host-1'), more: Additions = {}) {
+  constructor(
+    name: string,
+    deployment: Deployment,
+    host = newHost('host-1'),
+    more: Additions & Pick<MachineOptions, 'isUnnamed'> = {},
+  ) {
     const files = mkdtempSync(join(tmpdir(), 'host-'));
     super({
       name,
+      isUnnamed: more.isUnnamed === true,
       layers: [join(import.meta.dirname, 'guest/root')],
       mounts: {
         '/usr/bin/dstack-guest-agent': { source: join(checkout, 'build/image/bin/dstack-guest-agent') },
@@ -92,12 +98,13 @@ export class Guest extends Machine {
     const image = OS_IMAGES[imageName];
     const { written, measured } = vmConfigs(image, this.deployment, this.host.qemu);
     const { mrConfigId, document } = this.#configId();
-    const { platform, release, agent, hash: imageHash } = image;
+    const { platform, release, agent, hash: imageHash, kernelImage } = image;
     const launch: Launch = {
       platform,
       release,
       agent,
       imageHash,
+      kernelImage,
       measured,
       mrConfigId: mrConfigId.toString('hex'),
       host: this.host,

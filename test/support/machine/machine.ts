@@ -18,6 +18,8 @@ export const SITE_TLS = { ca: `${SITE}/tls/ca.pem`, cert: `${SITE}/tls/cert.pem`
 export interface MachineOptions {
   /** The machine is `<name>.example.com`. */
   readonly name: string;
+  /** The name server gets no record for it. */
+  readonly isUnnamed?: boolean;
   /** Texts by absolute path. One that begins with `#!` can be run. */
   readonly files?: Readonly<Record<string, string>>;
   /** Folders whose contents lie above Debian's root. */
@@ -58,7 +60,8 @@ export class Machine {
     mkdirSync(dirname(this.#folder), { recursive: true });
     mkdirSync(this.#folder);
     mkdirSync(join(this.#folder, 'disk'));
-    writeFileSync(join(SITE, 'names', options.name), `${this.address} ${this.hostname}\n`);
+    if (options.isUnnamed !== true)
+      writeFileSync(join(SITE, 'names', options.name), `${this.address} ${this.hostname}\n`);
   }
 
   /** Resolves when every unit has started or failed. @returns the units that failed */
@@ -114,7 +117,7 @@ export class Machine {
   async stop(): Promise<void> {
     await this.powerOff();
     rmSync(this.#folder, { recursive: true, force: true });
-    rmSync(join(SITE, 'names', this.#options.name), { force: true });
+    if (this.#options.isUnnamed !== true) rmSync(join(SITE, 'names', this.#options.name), { force: true });
   }
 
   /** Starts a line of bash in the account's home, as leader of a process group: `process.kill(-pid)` reaches it. */

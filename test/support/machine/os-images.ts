@@ -1,9 +1,11 @@
 import { createHash } from 'node:crypto';
+import { cborBytes, cborUint } from '../../../src/lib/encoding/cbor-write.js';
+import { record } from '../../../src/simulator/os-image.js';
 import { hashOf, type ImageFiles, published, SMALL_IMAGE } from '../images/small-image.js';
 import { kernelImageOf, type Launch } from './guest/launch.js';
 
 /** An OS image as its publisher ships it. Its files are too small to boot, but are measured like real ones. */
-export interface OsImage extends Pick<Launch, 'platform' | 'release' | 'agent'> {
+export interface OsImage extends Pick<Launch, 'platform' | 'release' | 'agent' | 'kernelImage'> {
   readonly hash: string;
   readonly files: ImageFiles;
 }
@@ -29,14 +31,26 @@ function tdxImage(version: string, release: Launch['release'], agent: Launch['ag
   const metadata = JSON.parse(new TextDecoder().decode(SMALL_IMAGE['metadata.json'])) as object;
   const text = JSON.stringify({ ...metadata, version, ...(release === '0.6.4' && { sealed_env: true }) });
   const files = published({ ...SMALL_IMAGE, ...initrdOf(version), 'metadata.json': Buffer.from(text) });
-  return { platform: 'tdx', release, agent, hash: hashOf(files), files };
+  return { platform: 'tdx', release, agent, kernelImage: kernelImageOf(version), hash: hashOf(files), files };
 }
 
 /** Named after the digest of its kernel image, which the firmware measures. */
 function gcpImage(release: Launch['release']): OsImage {
-  const hash = createHash('sha256').update(kernelImageOf(release)).digest('hex');
-  return { platform: 'gcp-tdx', release, agent: 'upstream', hash, files: {} };
+  const kernelImage = kernelImageOf(release);
+  const hash = createHash('sha256').update(kernelImage).digest('hex');
+  return { platform: 'gcp-tdx', release, agent: 'upstream', kernelImage, hash, files: {} };
 }
+
+/** Its checksums list a document for each platform, so it has one hash on all (notes/attestation.md section 5.4). */
+function unifiedImage(version: string): OsImage {
+  const image = tdxImage(version, '0.6.4');
+  const digest = createHash('sha256').update(image.kernelImage).digest();
+  const document = record({ version: cborUint(1), uki_auth: cborBytes(digest) });
+  const files = published({ ...image.files, 'measurement.gcp.cbor': document });
+  return { ...image, hash: hashOf(files), files };
+}
+
+const UNIFIED = unifiedImage('0.6.6');
 
 export const OS_IMAGES = {
   'dstack-0.5.11': tdxImage('0.5.11', '0.5'),
@@ -47,6 +61,8 @@ export const OS_IMAGES = {
   // Despite its name, it is built from upstream's commit 7e0260eb, whose boot flow is that of dstack 0.5.
   'dstack-cloud-0.6.0': gcpImage('0.5'),
   'dstack-cloud-0.6.4': gcpImage('0.6.4'),
+  'dstack-0.6.6': { ...UNIFIED, platform: 'gcp-tdx' },
+  'dstack-0.6.6-on-tdx': UNIFIED,
 } as const satisfies Record<string, OsImage>;
 
 export type OsImageName = keyof typeof OS_IMAGES;

@@ -54,7 +54,10 @@ http: { addr: '10.77.0.2:443', tls: { certificate: /tls/cert.pem, key: /tls/key.
 YAML
 chroot $services docker-registry serve /registry.yaml >$site/registry.log 2>&1 &
 # A machine is <name>.example.com. Every other name of that domain is the test itself, and no other domain exists.
+# A test can take the other names away through the file `servers` (cloud/names.ts).
+touch $services/servers
 chroot $services dnsmasq --conf-file=/dev/null --no-resolv --no-hosts --user=root --bind-interfaces --listen-address=10.77.0.1 \
+  --servers-file=/servers --pid-file=/dnsmasq.pid \
   --hostsdir=/names --host-record=registry.example.com,10.77.0.2 --address=/example.com/10.77.0.1 --local=/example.com/ --address=/#/
 curl --silent --show-error --fail --output /dev/null --retry 30 --retry-connrefused --retry-delay 1 \
   --cacert $site/tls/ca.pem https://registry.example.com/v2/ 2>$site/curl.log || { cat $site/{curl,registry}.log >&2 && exit 1; }

@@ -5,7 +5,7 @@ import type { TdxEvent } from '../../../../src/attestation/evidence/attestation.
 import { developmentBoot } from '../../../../src/simulator/tdx/tdx-boot-log.js';
 import { firmwareLog, gcpBoot } from '../../native/fuse/firmware-log.js';
 import { bootFirmware, provisionGcp } from '../../native/fuse/gcp-tpm.js';
-import { kernelImageOf, readLaunch } from './launch.js';
+import { readLaunch } from './launch.js';
 
 const SHA384 = Buffer.of(0x0c, 0);
 
@@ -24,11 +24,11 @@ function ccel(events: readonly TdxEvent[]): Buffer {
   return Buffer.concat([firmwareLog([]), ...records, Buffer.alloc(64, 0xff)]);
 }
 
-const { platform, imageHash, measured, firmware, release } = readLaunch();
+const { platform, imageHash, measured, firmware, kernelImage } = readLaunch();
 write('/sys/firmware/acpi/tables/data/CCEL', ccel(developmentBoot(Buffer.from(imageHash, 'hex'), measured).events));
 write('/sys/class/dmi/id/product_name', platform === 'gcp-tdx' ? 'Google Compute Engine\n' : 'dstack\n');
 if (platform === 'gcp-tdx') {
   await provisionGcp('/dev/tpmrm0', { ecc: true, rsa: false });
-  const events = gcpBoot(firmware, kernelImageOf(release));
+  const events = gcpBoot(firmware, kernelImage);
   write('/sys/kernel/security/tpm0/binary_bios_measurements', await bootFirmware('/dev/tpmrm0', events));
 }

@@ -14,6 +14,8 @@ export interface Launch {
   readonly platform: 'tdx' | 'gcp-tdx';
   /** Hex. */
   readonly imageHash: string;
+  /** Stands for the file that Google's firmware boots. */
+  readonly kernelImage: string;
   /** A VM configuration whose measurement document says what the firmware measures; null for any values. */
   readonly measured: string | null;
   /** Hex. */
@@ -32,7 +34,6 @@ export interface Launch {
 /** MRENCLAVE of the local key provider that hosts begin with. */
 export const LOCAL_KEY_PROVIDER = '6b'.repeat(32);
 
-/** Stands for the file that Google's firmware boots. */
-export const kernelImageOf = (release: Launch['release']): string => `unified kernel image ${release}`;
+export const kernelImageOf = (version: string): string => `unified kernel image ${version}`;
 
 export const readLaunch = (): Launch => JSON.parse(readFileSync(LAUNCH_FILE, 'utf8')) as Launch;
