@@ -51,6 +51,12 @@ export function machineParts(): { readonly root: string; readonly images: string
   return { root: join(debian, 'root'), images: join(images, 'registry') };
 }
 
+/** @returns a folder with the unpacked packages that upstream's `dstack-cloud` needs */
+export function diskTools(): string {
+  const debian = cached('root', [], []);
+  return join(cached('disk-tools', [debian.slice(-12)], [debian]), 'files');
+}
+
 /** @returns the folders that the recipes of the emulated enclave have filled */
 export function enclaveParts(): Readonly<Record<'boot' | 'crates' | 'qemu', string>> {
   const debian = cached('root', [], []);

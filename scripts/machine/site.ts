@@ -5,7 +5,7 @@ import { existsSync, mkdirSync, readdirSync, readFileSync, writeFileSync } from 
 import { join } from 'node:path';
 import type { Duplex } from 'node:stream';
 import { setTimeout as delay } from 'node:timers/promises';
-import { fail, kernelLacks, machineParts } from './cache.ts';
+import { diskTools, fail, kernelLacks, machineParts } from './cache.ts';
 
 const PREFIX = 'dstack-machines-';
 /** The package of each program. All but micromamba are Debian's. */
@@ -48,6 +48,7 @@ function removeAbandoned(parent: string): void {
 /** Runs a command where it can boot machines. Everything ends with it, or with this process. @returns its status */
 export async function runInSite(command: readonly string[]): Promise<number> {
   const { root, images } = machineParts();
+  const DISK_TOOLS = process.env['DSTACK_CLOUD'] ? diskTools() : undefined;
   const cgroup = cgroupOf(process.pid);
   removeAbandoned(join(cgroup, '..'));
   mkdirSync(cgroup);
@@ -55,10 +56,10 @@ export async function runInSite(command: readonly string[]): Promise<number> {
   const enter =
     'echo >&3 && read _ <&3 && exec setpriv --pdeathsig KILL unshare -nmpfiuC --kill-child --mount-proc "$@" 3>&-';
   const site = ['bash', 'test/support/machine/site.sh', root, images, ...command];
-  const { npm_execpath, CI, NO_COLOR, TERM, TEST_SAMPLE } = process.env;
+  const { npm_execpath, CI, NO_COLOR, TERM, TEST_SAMPLE, DSTACK_CLOUD } = process.env;
   const child = spawn('unshare', ['--user', 'sh', '-c', enter, 'sh', ...site], {
     stdio: ['ignore', 'inherit', 'inherit', 'pipe'],
-    env: { PATH, npm_execpath, CI, NO_COLOR, TERM, TEST_SAMPLE },
+    env: { PATH, npm_execpath, CI, NO_COLOR, TERM, TEST_SAMPLE, DSTACK_CLOUD, DISK_TOOLS },
   });
   const ended = once(child, 'exit');
   for (const signal of ['SIGINT', 'SIGTERM', 'SIGHUP']) process.on(signal, () => child.kill('SIGKILL'));

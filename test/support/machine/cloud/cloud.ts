@@ -1,20 +1,24 @@
 // A laptop, one project of Google Cloud, a chain and Nitro Enclaves, on which the guides run as they are written.
 //
 //   const cloud = await Cloud.start();  …  await cloud.stop();
+//   Cloud.start({ tool, delaySeconds }) or later `cloud.useTool(tool)`; see `CloudOptions`
+//   cloud.unpackImage(name)             puts an OS image's folder into the laptop's home, and returns its hash
+//   cloud.bootOnStrangersHost(name)     { key } or { error } of an instance's application on a TDX host of its own
 //   cloud.terminal(folder, own)         `follow(page, part)` and `run(command)`, with `cloud.variables` exported
 //   cloud.read(path), cloud.write(…)    files of the laptop's home
 //   cloud.keyOf(name)                   { key } or { error } of an instance or an enclave, after a fresh boot
 //   cloud.logOf(name)                   of an instance's containers, or of an enclave
 //   cloud.stealKeys(name, folder)       copies a KMS's key directory into the laptop's home
 //   cloud.google                        pcr0, changeFirmware(), restart(name), moveToAnotherHost(name), stop(name),
-//                                       start(name), delete(name), and instance(name) with `bootError` and `guest`.
+//                                       start(name), delete(name), point(label, name), and instance(name) with
+//                                       `bootError`, `placement` and `guest`.
 //                                       What boots a machine returns its error, which is empty if it runs.
 //   cloud.chain                         deployKms(generation), passDelay(), finalize(), changeCa(provider, ca),
 //                                       forge(ca) with its sendAsOwner(…), endForgery(), `governance` and `node`
 //
-// The laptop has `dstack`, `cast`, `dstack-cloud`, `nitro-cli`, `safe-import <file>…`, `pass-delay`, and `simulate` for
-// all of the above. Its `dstack` takes `--online` for the simulated vendors, and its `cast` takes `--ledger` for `WALLET`.
-// The instance X is X.example.com. An enclave is named after its file, as in `my-enclave` for my-enclave.eif.
+// The laptop has `dstack`, `cast`, `dstack-cloud`, `gcloud`, `gsutil`, `nitro-cli`, `safe-import <file>…`, `pass-delay`, and
+// `simulate` for all of the above. Its `dstack` takes `--online` for the simulated vendors, and its `cast` takes `--ledger`
+// for `WALLET`. An enclave is named after its file, as in `my-enclave` for my-enclave.eif.
 import { chmodSync, chownSync, mkdirSync, mkdtempSync, readFileSync, writeFileSync } from 'node:fs';
 import { execFileSync } from 'node:child_process';
 import { tmpdir } from 'node:os';
@@ -27,19 +31,33 @@ import { USER } from '../enter.js';
 import { startFront } from '../front.js';
 import { CHECKOUT, startLaptop } from '../laptop.js';
 import { type Machine, REGISTRY, SITE_TLS } from '../machine.js';
+import { OS_IMAGES, type OsImageName } from '../os-images.js';
 import { openTerminal, type Terminal } from '../terminal.js';
 import { vendorFiles } from '../vendors.js';
 import { Chain, WALLET } from './chain.js';
 import { type Actions, serveControl } from './control.js';
 import { compileShim, Enclaves, type KeyResult } from './enclaves.js';
+import { runCommand } from './gcloud/command-line.js';
+import { gcloudCommands } from './gcloud/commands.js';
 import { Google, imageFiles } from './google.js';
-import { caFile, laptopAdditions } from './laptop-files.js';
+import { caFile, laptopAdditions, type Tool, toolFile } from './laptop-files.js';
+import { phalaActions } from './phala.js';
 import { API_KEYS, rpcUrlOf } from './providers.js';
 import { CA_NAMES, PublicCas } from './public-cas.js';
+import { keyOnStrangersHost } from './stranger.js';
 import { TRUSTED_CAS } from './trust.js';
 
 /** What every reader of the guides puts in place of their words. */
 const OWN = { '~/.local/lib/node_modules/dstack-node': CHECKOUT, GENUINE: 'SIMULATED' };
+
+export interface CloudOptions {
+  /** A folder of the test that becomes the user's home. policy.example.com serves its policy.json. */
+  readonly home?: string | undefined;
+  /** With `phala`, the default, the instance X is X.example.com. With `upstream`, a name resolves only after `point`. */
+  readonly tool?: Tool;
+  /** The timelock's first delay. */
+  readonly delaySeconds?: number;
+}
 
 export class Cloud {
   readonly laptop: Machine;
@@ -47,31 +65,34 @@ export class Cloud {
   readonly chain: Chain;
   readonly #enclaves: Enclaves;
   readonly #home: string;
+  readonly #trust: Readonly<Record<string, string>>;
   readonly #stops: (() => void)[] = [];
 
-  private constructor(laptop: Machine, home: string, google: Google, chain: Chain) {
+  private constructor(laptop: Machine, home: string, trust: Readonly<Record<string, string>>, chain: Chain) {
     this.laptop = laptop;
-    this.google = google;
+    this.google = new Google(trust);
+    this.#trust = trust;
     this.chain = chain;
     this.#enclaves = new Enclaves(laptop);
     this.#home = home;
   }
 
-  /** @param home a folder of the test that becomes the user's home. policy.example.com serves its policy.json. */
-  static async start(home = mkdtempSync(join(tmpdir(), 'home-'))): Promise<Cloud> {
+  static async start(options: CloudOptions = {}): Promise<Cloud> {
+    const { home = mkdtempSync(join(tmpdir(), 'home-')), tool = 'phala', delaySeconds } = options;
     const cas = new PublicCas();
     const trusted = [readFileSync(SITE_TLS.ca, 'utf8'), ...CA_NAMES.map((ca) => cas.rootPem(ca))].join('');
     const trust = { ...vendorFiles(), [TRUSTED_CAS]: trusted, '/etc/ssl/certs/ca-certificates.crt': trusted };
     const { files, mounts } = laptopAdditions(cas, vsockFolder());
     const [laptop, chain] = await Promise.all([
       startLaptop('laptop', home, { mounts, files: { ...files, ...trust } }),
-      Chain.start(cas),
+      Chain.start(cas, delaySeconds),
     ]);
-    const cloud = new Cloud(laptop, home, new Google(trust), chain);
+    const cloud = new Cloud(laptop, home, trust, chain);
     cloud.#stops.push(
       await serveControl(cloud.#actions()),
       await startFront({ guestOf: () => undefined, policyFile: join(home, 'policy.json') }),
     );
+    await cloud.useTool(tool);
     // The base that deploy/nitro names.
     await laptop.run(`skopeo copy --quiet docker://${REGISTRY}/library/debian:{13,12}-slim`);
     return cloud;
@@ -82,6 +103,23 @@ export class Cloud {
     await this.google.deleteAll();
     await this.chain.stop();
     await this.laptop.stop();
+  }
+
+  /** Instances that exist keep their names, and take them along when they are deleted. */
+  async useTool(tool: Tool): Promise<void> {
+    await this.laptop.run(`ln -sf ${toolFile(tool)} /usr/local/bin/dstack-cloud`, 'root');
+    await this.google.names.keepByHand(tool === 'upstream');
+  }
+
+  /** @returns the OS image hash */
+  async unpackImage(name: string): Promise<string> {
+    for (const [file, base64] of Object.entries(imageFiles(name)))
+      this.write(`${name}/${file}`, Buffer.from(base64, 'base64'));
+    return OS_IMAGES[name as OsImageName].hash;
+  }
+
+  bootOnStrangersHost(name: string, path = 'my-api-key'): Promise<KeyResult> {
+    return keyOnStrangersHost(this.google.instance(name), this.#trust, path);
   }
 
   /** What a reader has before the first step. */
@@ -143,18 +181,21 @@ export class Cloud {
 
   #actions(): Actions {
     const { google, chain } = this;
+    const commands = gcloudCommands(google, this.laptop);
     return {
+      ...phalaActions(google),
+      gcloud: (...words: string[]) => runCommand(commands, words),
+      upload: (url: string, base64: string) => google.storage.upload(url, Buffer.from(base64, 'base64')),
+      useTool: this.useTool.bind(this),
+      unpackImage: this.unpackImage.bind(this),
+      bootOnStrangersHost: this.bootOnStrangersHost.bind(this),
       download: imageFiles,
       describe: google.describe.bind(google),
-      create: google.create.bind(google),
       start: google.start.bind(google),
       stop: google.stop.bind(google),
       restart: google.restart.bind(google),
       delete: google.delete.bind(google),
-      console: (name: string) => google.instance(name).guest.journal('dstack-prepare', 'app-compose'),
-      rules: google.rules.bind(google),
-      addRule: google.addRule.bind(google),
-      removeRules: google.removeRules.bind(google),
+      console: (name: string) => google.instance(name).console(),
       moveToAnotherHost: google.moveToAnotherHost.bind(google),
       point: google.point.bind(google),
       changeFirmware: () => google.changeFirmware(),

@@ -1,11 +1,13 @@
-import { writeFileSync } from 'node:fs';
 import { newHost } from '../host.js';
 import { OS_IMAGES, type OsImageName } from '../os-images.js';
 import { gcpPcr0 } from '../vendors.js';
-import { checkRule, type Rule } from './firewall.js';
-import { Instance } from './instance.js';
+import { actsOn, checkRule, DEFAULT_NETWORK, PRESET_RULES, type Rule } from './firewall.js';
+import { Instance, type Placement } from './instance.js';
+import { Names, TAKEN } from './names.js';
+import { checkName, Resources } from './resources.js';
+import { Storage } from './storage.js';
 
-export interface NewInstance {
+export interface NewInstance extends Placement {
   readonly name: string;
   /** The text of a disk.raw of `imageFiles`. */
   readonly bootDisk: string;
@@ -15,36 +17,51 @@ export interface NewInstance {
 
 export interface Described {
   readonly status: 'RUNNING' | 'TERMINATED';
-  /** Empty while it is stopped. */
+  /** Empty while it is stopped, unless the address is static. */
   readonly address: string;
 }
 
-/** The site has these names for itself. */
-const TAKEN = ['a', 'b', 'c', 'control', 'gateway', 'images', 'laptop', 'policy', 'registry'];
+export interface StaticAddress {
+  readonly name: string;
+  readonly address: string;
+  readonly region: string;
+}
 
 function gcpImage(name: string): OsImageName {
   if (!Object.hasOwn(OS_IMAGES, name) || OS_IMAGES[name as OsImageName].platform !== 'gcp-tdx')
-    throw new Error(`there is no image ${name} for Google Cloud`);
+    throw new Error(`there is no image ${name.slice(0, 64)} for Google Cloud`);
   return name as OsImageName;
 }
 
-/** What the archive of an OS image holds. Its disk only names the image. */
-export const imageFiles = (name: string): Readonly<Record<string, string>> => ({
-  'disk.raw': name,
-  'auth_hash.txt': `${OS_IMAGES[gcpImage(name)].hash}\n`,
-});
+/** What the archive of an OS image holds, as base64. Its disk only names the image. */
+export function imageFiles(name: string): Readonly<Record<string, string>> {
+  const { hash, files } = OS_IMAGES[gcpImage(name)];
+  const { 'sha256sum.txt': checksums, 'measurement.gcp.cbor': document } = files;
+  const identity: Record<string, Uint8Array | string> =
+    checksums === undefined || document === undefined
+      ? { 'auth_hash.txt': `${hash}\n` }
+      : { 'digest.txt': `${hash}\n`, 'sha256sum.txt': checksums, 'measurement.gcp.cbor': document };
+  const all = Object.entries({ 'disk.raw': name, ...identity });
+  return Object.fromEntries(all.map(([file, content]) => [file, Buffer.from(content).toString('base64')]));
+}
 
-/** Stands in for one project of Compute Engine. Functions that boot a machine return its `bootError`. */
+/** Stands in for one project of Google Cloud. Functions that boot a machine return its `bootError`. */
 export class Google {
-  readonly #instances = new Map<string, Instance>();
-  /** By the name of an instance, which they outlive. */
-  readonly #rules = new Map<string, readonly Rule[]>();
+  readonly storage = new Storage();
+  readonly names = new Names();
+  readonly networks = new Resources<string>('network');
+  /** For reading. The methods below change them, and tell the instances. */
+  readonly rules = new Resources<Rule>('firewall rule');
+  readonly instances = new Resources<Instance>('instance');
+  readonly addresses = new Resources<StaticAddress>('address');
   readonly #guestFiles: Readonly<Record<string, string>>;
   #firmware = 0;
   #hosts = 0;
 
   constructor(guestFiles: Readonly<Record<string, string>>) {
     this.#guestFiles = guestFiles;
+    this.networks.add(DEFAULT_NETWORK, DEFAULT_NETWORK);
+    for (const rule of PRESET_RULES) this.rules.add(rule.name, rule);
   }
 
   /** Hex. That of every machine that boots from now on. */
@@ -58,33 +75,34 @@ export class Google {
   }
 
   instance(name: string): Instance {
-    const found = this.#instances.get(name);
-    if (found === undefined) throw new Error(`The instance '${name}' was not found`);
-    return found;
+    return this.instances.get(name);
   }
 
   describe(name: string): Described | null {
-    const found = this.#instances.get(name);
-    if (found === undefined) return null;
-    return found.isRunning
-      ? { status: 'RUNNING', address: found.guest.address }
-      : { status: 'TERMINATED', address: '' };
+    if (!this.instances.has(name)) return null;
+    const { isRunning, guest } = this.instance(name);
+    const hasAddress = isRunning || this.#isStatic(guest.address);
+    return { status: isRunning ? 'RUNNING' : 'TERMINATED', address: hasAddress ? guest.address : '' };
   }
 
   /** Each instance lands on a host of its own, so no device id can be known in advance. */
-  async create({ name, bootDisk, sharedDisk }: NewInstance): Promise<string> {
-    if (!/^[a-z]([-a-z\d]{0,61}[a-z\d])?$/.test(name)) throw new Error(`'${name}' is no valid name of an instance`);
-    if (TAKEN.includes(name) || this.#instances.has(name)) throw new Error(`The name '${name}' is in use`);
+  async create({ name, bootDisk, sharedDisk, zone, network, tags }: NewInstance): Promise<string> {
+    this.instances.checkNew(name);
+    if (TAKEN.includes(name)) throw new Error(`The name '${name}' is in use`);
+    if (!/^[a-z]+-[a-z]+\d+-[a-z]$/.test(zone)) throw new Error(`'${zone}' is no zone`);
+    this.networks.get(network);
+    for (const tag of tags) checkName(tag);
     const files = Object.entries(sharedDisk).map(([file, base64]) => [file, Buffer.from(base64, 'base64')] as const);
-    const instance = new Instance(
-      name,
-      gcpImage(bootDisk),
-      Object.fromEntries(files),
-      this.#newHost(),
-      this.#guestFiles,
-    );
-    this.#instances.set(name, instance);
-    await instance.setRules(this.rules(name));
+    const instance = new Instance(name, {
+      image: gcpImage(bootDisk),
+      sharedDisk: Object.fromEntries(files),
+      placement: { zone, network, tags },
+      host: this.#newHost(),
+      files: this.#guestFiles,
+      isUnnamed: this.names.isKeptByHand,
+    });
+    this.instances.add(name, instance);
+    await this.#enforceRules();
     return this.start(name);
   }
 
@@ -107,44 +125,85 @@ export class Google {
     return this.restart(name);
   }
 
-  /** With its disk and its vTPM. */
+  /** With its disk and its vTPM. Rules, images and a static address outlive it. */
   async delete(name: string): Promise<void> {
-    const instance = this.#instances.get(name);
-    this.#instances.delete(name);
-    await instance?.guest.stop();
+    if (!this.instances.has(name)) return;
+    const { guest } = this.instance(name);
+    this.instances.delete(name);
+    await guest.stop();
   }
 
   async deleteAll(): Promise<void> {
-    for (const name of this.#instances.keys()) await this.delete(name);
+    for (const { name } of this.instances.all()) await this.delete(name);
+    await this.names.reset();
   }
 
-  /** Gives an instance the further name <alias>.example.com, which then leads to no other. */
-  point(alias: string, name: string): void {
-    if (!/^[a-z][-a-z\d]*$/.test(alias) || TAKEN.includes(alias) || this.#instances.has(alias))
-      throw new Error(`The name '${alias}' is invalid or in use`);
-    writeFileSync(`/run/site/names/${alias}`, `${this.instance(name).guest.address} ${alias}.example.com\n`);
+  /** Gives <label>.example.com the address of an instance, and no other. The record outlives that instance. */
+  point(label: string, name: string): void {
+    const followsInstance = !this.names.isKeptByHand && this.instances.has(label);
+    if (!/^[a-z][-a-z\d]*$/.test(label) || TAKEN.includes(label) || followsInstance)
+      throw new Error(`The name '${label}' is invalid or in use`);
+    this.names.set(label, this.instance(name).guest.address);
   }
 
-  rules(name: string): readonly Rule[] {
-    return this.#rules.get(name) ?? [];
-  }
-
-  /** @returns false if the port has such a rule, which then keeps its sources */
-  async addRule(name: string, rule: Rule): Promise<boolean> {
-    checkRule(rule);
+  async changeTags(name: string, how: 'add' | 'remove', given: readonly string[]): Promise<void> {
+    for (const tag of given) checkName(tag);
     const instance = this.instance(name);
-    if (this.rules(name).some(({ action, port }) => action === rule.action && port === rule.port)) return false;
-    this.#rules.set(name, [...this.rules(name), rule]);
-    await instance.setRules(this.rules(name));
-    return true;
+    const tags = new Set(instance.placement.tags)[how === 'add' ? 'union' : 'difference'](new Set(given));
+    instance.placement = { ...instance.placement, tags: [...tags].sort() };
+    await this.#enforceRules();
   }
 
-  async removeRules(name: string, port: string): Promise<void> {
-    this.#rules.set(
-      name,
-      this.rules(name).filter((rule) => rule.port !== port),
-    );
-    await this.#instances.get(name)?.setRules(this.rules(name));
+  async createRule(rule: Rule): Promise<void> {
+    this.rules.checkNew(rule.name);
+    this.networks.get(rule.network);
+    await this.#setRule(rule);
+  }
+
+  updateRule(name: string, change: Partial<Pick<Rule, 'ports' | 'sources' | 'targetTags'>>): Promise<void> {
+    return this.#setRule({ ...this.rules.get(name), ...change });
+  }
+
+  async deleteRule(name: string): Promise<void> {
+    this.rules.delete(name);
+    await this.#enforceRules();
+  }
+
+  /** Makes the present address of an instance static. */
+  reserve(wanted: StaticAddress): StaticAddress {
+    const { name, address, region } = wanted;
+    this.addresses.checkNew(name);
+    if (this.#isStatic(address)) throw new Error(`The address ${address} is static already`);
+    const user = this.userOf(address);
+    if (user?.isRunning !== true || user.placement.zone.slice(0, -2) !== region)
+      throw new Error(`No instance in the region ${region} has the address ${address}`);
+    return this.addresses.add(name, wanted);
+  }
+
+  release(name: string): void {
+    const user = this.userOf(this.addresses.get(name).address);
+    if (user !== undefined) throw new Error(`The address '${name}' is in use by the instance '${user.name}'`);
+    this.addresses.delete(name);
+  }
+
+  userOf(address: string): Instance | undefined {
+    return this.instances.all().find(({ guest }) => guest.address === address);
+  }
+
+  #isStatic(address: string): boolean {
+    return this.addresses.all().some((reserved) => reserved.address === address);
+  }
+
+  async #setRule(rule: Rule): Promise<void> {
+    checkRule(rule);
+    for (const tag of rule.targetTags) checkName(tag);
+    this.rules.set(rule.name, rule);
+    await this.#enforceRules();
+  }
+
+  async #enforceRules(): Promise<void> {
+    for (const instance of this.instances.all())
+      await instance.setRules(this.rules.all().filter((rule) => actsOn(rule, instance.placement)));
   }
 
   #newHost() {

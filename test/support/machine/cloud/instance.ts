@@ -8,7 +8,7 @@ import { callAgent, IMAGE_SOCKET } from '../agent-service.js';
 import { Guest } from '../guest.js';
 import type { Host } from '../host.js';
 import type { OsImageName } from '../os-images.js';
-import { firewallTable, type Rule } from './firewall.js';
+import { type Attachment, firewallTable, type Rule } from './firewall.js';
 import { kmsIn, kmsTrustFiles, settingOf } from './trust.js';
 
 const LOAD_FIREWALL = 'iptables-restore /opt/test/firewall/table';
@@ -21,28 +21,41 @@ interface Container {
   readonly HostConfig: { readonly PortBindings: Record<string, { HostIp: string; HostPort: string }[]> | null };
 }
 
+export interface Placement extends Attachment {
+  readonly zone: string;
+}
+
+interface InstanceOptions {
+  readonly image: OsImageName;
+  readonly sharedDisk: Readonly<Record<string, Buffer>>;
+  readonly placement: Placement;
+  readonly host: Host;
+  /** More texts of the guest by absolute path. */
+  readonly files: Readonly<Record<string, string>>;
+  readonly isUnnamed: boolean;
+}
+
 /** One confidential VM of Google's. Its shared disk is fixed when it is created. */
 export class Instance {
+  readonly name: string;
   readonly guest: Guest;
+  placement: Placement;
   isRunning = false;
   /** Of the last boot; empty if that went well. */
   bootError = '';
   readonly #composeFile: string;
   readonly #firewall = mkdtempSync(join(tmpdir(), 'firewall-'));
+  #table = '';
 
-  /** @param files more texts of the guest by absolute path */
-  constructor(
-    name: string,
-    image: OsImageName,
-    sharedDisk: Readonly<Record<string, Buffer>>,
-    host: Host,
-    files: Readonly<Record<string, string>>,
-  ) {
+  constructor(name: string, { image, sharedDisk, placement, host, files, isUnnamed }: InstanceOptions) {
+    this.name = name;
+    this.placement = placement;
     const composeFile = String(sharedDisk['app-compose.json']);
     const appId = (JSON.parse(String(sharedDisk['.instance_info'])) as { app_id: string }).app_id;
     this.#composeFile = (JSON.parse(composeFile) as { docker_compose_file: string }).docker_compose_file;
     const deployment = { image, vcpu: 4, memory: 16_384, composeFile, appId, kmsUrls: [], userConfig: '', sealed: {} };
     this.guest = new Guest(name, { ...deployment, sharedDisk }, host, {
+      isUnnamed,
       mounts: { '/opt/test/firewall': { source: this.#firewall } },
       files: {
         ...files,
@@ -53,7 +66,10 @@ export class Instance {
   }
 
   async setRules(rules: readonly Rule[]): Promise<void> {
-    writeFileSync(join(this.#firewall, 'table'), firewallTable(rules));
+    const table = firewallTable(rules);
+    if (table === this.#table) return;
+    this.#table = table;
+    writeFileSync(join(this.#firewall, 'table'), table);
     if (this.isRunning) await this.guest.run(LOAD_FIREWALL);
   }
 
@@ -75,6 +91,11 @@ export class Instance {
   /** Hex. */
   async getKey(path: string): Promise<string> {
     return String((await callAgent(this.guest, IMAGE_SOCKET, 'GetKey', { path }))['key']);
+  }
+
+  /** What stands for its serial console. */
+  console(): Promise<string> {
+    return this.guest.journal('dstack-prepare', 'app-compose');
   }
 
   /** What all containers have printed since they were created. */

@@ -8,6 +8,12 @@ import { WALLET } from './chain.js';
 import { VSOCK } from './enclaves.js';
 import { CA_NAMES, type CaName, type PublicCas } from './public-cas.js';
 import { TRUSTED_CAS } from './trust.js';
+import { upstreamScript } from './upstream-script.js';
+
+/** Whose `dstack-cloud` the laptop has. */
+export type Tool = 'phala' | 'upstream';
+
+export const toolFile = (tool: Tool): string => `/opt/tools/${tool}/dstack-cloud`;
 
 /** The laptop's copy of the root certificate of a public CA. */
 export const caFile = (ca: CaName): string => `/etc/ssl/certs/Public_Root_${ca.toUpperCase()}.pem`;
@@ -32,15 +38,20 @@ exec ${path} "\${words[@]}"
 
 /** @param vsockFolder has the compiled shim and a folder for its sockets */
 export function laptopAdditions(cas: PublicCas, vsockFolder: string): Required<Additions> {
+  const upstream = upstreamScript();
   return {
     mounts: {
+      ...upstream?.mounts,
       '/usr/bin/cast': { source: realpathSync(foundryProgram('cast')) },
       '/dev/fuse': { source: '/dev/fuse' },
       [VSOCK.folder]: { source: vsockFolder, writable: true },
     },
     files: {
       ...Object.fromEntries(CA_NAMES.map((ca) => [caFile(ca), cas.rootPem(ca)])),
-      '/usr/local/bin/dstack-cloud': program('dstack-cloud'),
+      [toolFile('phala')]: program('dstack-cloud'),
+      [toolFile('upstream')]: upstream?.text ?? program('upstream-dstack-cloud'),
+      '/usr/local/bin/gcloud': program('gcloud', 'gcloud'),
+      '/usr/local/bin/gsutil': program('gcloud', 'gsutil'),
       '/usr/local/bin/nitro-cli': program('nitro-cli'),
       '/usr/local/bin/simulate': program('simulate'),
       '/usr/local/bin/safe-import': program('simulate', 'safe-import'),

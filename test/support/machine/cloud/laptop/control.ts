@@ -15,11 +15,11 @@ export async function ask<T = void>(action: string, ...args: readonly unknown[])
 }
 
 /** Runs a command, and turns its failure into one line and status 1. */
-export async function main(command: () => Promise<void> | void): Promise<void> {
+export async function main(command: () => Promise<void> | void, mark = 'ERROR -'): Promise<void> {
   try {
     await command();
   } catch (error) {
-    console.error(`ERROR - ${error instanceof Error ? error.message : String(error)}`);
+    console.error(`${mark} ${error instanceof Error ? error.message : String(error)}`);
     process.exitCode = 1;
   }
 }

@@ -1,12 +1,11 @@
 // Stands in for Phala's `dstack-cloud`, with its files, its defaults and the order of its steps. Unlike the real
 // `deploy` and `start`, these return only when the machine has booted or failed.
 import { execFileSync } from 'node:child_process';
-import { existsSync, mkdirSync, readFileSync, writeFileSync } from 'node:fs';
+import { existsSync, mkdirSync, writeFileSync } from 'node:fs';
 import { basename, join } from 'node:path';
 import { Command, Option } from 'commander';
-import type { Described, NewInstance } from '../google.js';
+import type { Described } from '../google.js';
 import { ask, main } from './control.ts';
-import { encryptedEnv } from './encrypted-env.ts';
 import * as project from './project.ts';
 
 interface NewOptions extends Partial<Record<'osImage' | 'appId' | 'keyProvider' | 'storageFs', string>> {
@@ -93,24 +92,8 @@ async function pull(wanted: string): Promise<void> {
   writeFileSync(join(folder, archive), '');
   // The other archive of a release is for dstack hosts.
   if (!archive.endsWith('-uki.tar.gz')) return console.error('WARNING - Expected file not found: disk.raw');
-  for (const [name, content] of Object.entries(files)) writeFileSync(join(folder, image, name), content);
+  for (const [name, content] of Object.entries(files)) writeFileSync(join(folder, image, name), content, 'base64');
   note(`Image ready: ${join(folder, image, 'disk.raw')}`);
-}
-
-function sharedDisk(app: project.App): Record<string, string> {
-  if (existsSync(app.env_file) && app.key_provider !== 'kms')
-    throw new Error(`${app.env_file} found but KMS is not enabled.`);
-  const variables = project.variablesOf(app);
-  if (variables.size > 0) {
-    const [kmsUrl] = project.config().services?.kms_urls ?? [];
-    if (kmsUrl === undefined) throw new Error('KMS enabled but no kms_urls configured in global config');
-    mkdirSync('shared', { recursive: true });
-    writeFileSync('shared/.encrypted-env', encryptedEnv(variables, app.app_id, kmsUrl));
-  }
-  project.writeSharedFiles(app);
-  const shared = ['app-compose.json', '.sys-config.json', '.instance_info', '.encrypted-env'];
-  const paths = [...shared.map((name) => `shared/${name}`), '.user-config'].filter((path) => existsSync(path));
-  return Object.fromEntries(paths.map((path) => [basename(path), readFileSync(path, 'base64')]));
 }
 
 /** The real tool does not see a boot, so its status is 0 whatever becomes of that. */
@@ -121,8 +104,7 @@ function reportBoot(error: string): void {
 async function deploy(options: { readonly delete?: boolean }): Promise<void> {
   const app = project.loadApp();
   const place = project.placeOf(app);
-  const missing = Object.entries(place).flatMap(([key, value]) => (value === '' ? [key] : []));
-  if (missing.length > 0) throw new Error(`Missing required GCP configuration: ${missing.join(', ')}.`);
+  project.requirePlace(place);
   const name = place.instance_name;
   if ((await describe(name)) !== null) {
     if (options.delete !== true) throw new Error(`Instance '${name}' already exists. Use --delete to replace it.`);
@@ -131,8 +113,8 @@ async function deploy(options: { readonly delete?: boolean }): Promise<void> {
   }
   const disk = project.imageFile(app.os_image, 'disk.raw');
   if (disk === undefined) throw new Error(`Boot image '${app.os_image}' not found.`);
-  const instance: NewInstance = { name, bootDisk: project.textOf(disk), sharedDisk: sharedDisk(app) };
-  reportBoot(await ask('create', instance));
+  const sharedDisk = project.sharedDisk(app, () => project.writeSharedFiles(app));
+  reportBoot(await ask('create', { name, zone: place.zone, bootDisk: project.textOf(disk), sharedDisk }));
   await saveState(place, 'RUNNING');
   note(`Deployed ${name}`);
 }
@@ -159,16 +141,11 @@ async function start(): Promise<void> {
 }
 
 /** Asks nothing, and leaves the firewall's rules. */
-async function remove(): Promise<void> {
+async function remove({ keepImages }: { readonly keepImages?: boolean }): Promise<void> {
   if (!state().instance_name) return note('No deployment found.');
   await ask('delete', deployedName());
+  if (keepImages !== true) await ask('deleteSharedImage', deployedName());
   await saveState(state(), 'REMOVED');
-}
-
-function portOf(text: string): string {
-  const [, port, protocol = 'tcp'] = /^(\d+)(?:\/(tcp|udp))?$/i.exec(text) ?? [];
-  if (!(Number(port) >= 1 && Number(port) <= 65_535)) throw new Error(`Invalid port '${text}'.`);
-  return `${Number(port)}/${protocol.toLowerCase()}`;
 }
 
 const program = new Command('dstack-cloud')
@@ -228,13 +205,13 @@ for (const action of ['allow', 'deny'] as const)
     .action(async (port: string, { instance, source = ['0.0.0.0/0'] }: { instance?: string; source?: string[] }) => {
       const isNew = await ask<boolean>('addRule', instanceOf(instance), {
         action,
-        port: portOf(port),
+        port: project.portOf(port),
         sources: source,
       });
-      note(isNew ? `Created the rule to ${action} ${portOf(port)}` : 'The rule already exists');
+      note(isNew ? `Created the rule to ${action} ${project.portOf(port)}` : 'The rule already exists');
     });
 rule('remove <port>').action((port: string, { instance }: { instance?: string }) =>
-  ask('removeRules', instanceOf(instance), portOf(port)),
+  ask('removeRules', instanceOf(instance), project.portOf(port)),
 );
 rule('list').action(async ({ instance }: { instance?: string }) =>
   console.table(await ask('rules', instanceOf(instance))),

@@ -2,9 +2,11 @@
 import { randomBytes, randomInt } from 'node:crypto';
 import { existsSync, mkdirSync, readFileSync, writeFileSync } from 'node:fs';
 import { homedir } from 'node:os';
-import { dirname, join, resolve } from 'node:path';
+import { basename, dirname, join, resolve } from 'node:path';
+import { encryptedEnv } from './encrypted-env.ts';
 
 export const CONFIG_FILE = join(homedir(), '.config/dstack-cloud/config.json');
+let configFile = CONFIG_FILE;
 
 interface Config {
   readonly services?: { readonly kms_urls?: string[]; readonly gateway_urls?: string[]; readonly pccs_url?: string };
@@ -39,7 +41,7 @@ export function newApp() {
       subnet: '',
       service_account: '',
       scopes: [],
-      tags: [],
+      tags: [] as string[],
       labels: {},
     },
     instance_id_seed: randomBytes(20).toString('hex'),
@@ -73,10 +75,15 @@ export function writeJson(path: string, value: unknown): void {
   writeFileSync(path, JSON.stringify(value, null, 2).replaceAll(/[^\n -~]/g, escape));
 }
 
-export const config = (): Config => jsonOf(CONFIG_FILE);
+export function useConfig(path: string): void {
+  configFile = path;
+}
 
-export const imageFolders = (): string[] =>
-  (config().image_search_paths ?? []).map((path) => resolve(path.replace(/^~(?=\/|$)/, homedir())));
+export const config = (): Config => jsonOf(configFile);
+
+export const expanded = (path: string): string => path.replace(/^~(?=\/|$)/, homedir());
+
+export const imageFolders = (): string[] => (config().image_search_paths ?? []).map((path) => resolve(expanded(path)));
 
 /** The first file of that name among the pulled copies of an image. */
 export const imageFile = (image: string, name: string): string | undefined =>
@@ -84,10 +91,10 @@ export const imageFile = (image: string, name: string): string | undefined =>
     .map((folder) => join(folder, image, name))
     .find((path) => existsSync(path));
 
-/** Keys that the tool does not know are dropped without a word. */
-export function loadApp(): App {
+/** Keys that the tool does not know are dropped without a word. @param more further keys, and other defaults */
+export function loadApp(more: object = {}): App {
   if (!existsSync('app.json')) throw new Error(`No app.json found in ${process.cwd()}.`);
-  const [defaults, written] = [newApp(), jsonOf<Partial<App>>('app.json')];
+  const [defaults, written] = [{ ...newApp(), ...more }, jsonOf<Partial<App>>('app.json')];
   const known = Object.entries(written).filter(([key]) => key in defaults);
   const app = { ...defaults, ...Object.fromEntries(known) };
   const { app_id, instance_id_seed } = defaults;
@@ -101,6 +108,18 @@ export function loadApp(): App {
 export function placeOf({ gcp_config: own }: App): Record<'project' | 'zone' | 'instance_name', string> {
   const pick = (key: 'project' | 'zone' | 'instance_name'): string => own[key] || (config().gcp?.[key] ?? '');
   return { project: pick('project'), zone: pick('zone'), instance_name: pick('instance_name') };
+}
+
+export function requirePlace(place: ReturnType<typeof placeOf>): void {
+  const missing = Object.entries(place).flatMap(([key, value]) => (value === '' ? [key] : []));
+  if (missing.length > 0) throw new Error(`Missing required GCP configuration: ${missing.join(', ')}.`);
+}
+
+/** @returns as in `8090/tcp` */
+export function portOf(text: string): string {
+  const [, port, protocol = 'tcp'] = /^(\d+)(?:\/(tcp|udp))?$/i.exec(text) ?? [];
+  if (!(Number(port) >= 1 && Number(port) <= 65_535)) throw new Error(`Invalid port '${text}'.`);
+  return `${Number(port)}/${protocol.toLowerCase()}`;
 }
 
 /** Quotes stay part of a value. */
@@ -120,17 +139,42 @@ function allowedNames(app: App): readonly string[] {
   return Array.from({ length: left.length }).flatMap(() => left.splice(randomInt(left.length), 1));
 }
 
+/** Base64 by name. An earlier shared/.encrypted-env is shipped too. @param writeFiles fills shared/ */
+export function sharedDisk(app: App, writeFiles: () => void): Record<string, string> {
+  if (existsSync(app.env_file) && app.key_provider !== 'kms')
+    throw new Error(`${app.env_file} found but KMS is not enabled.`);
+  const variables = variablesOf(app);
+  if (variables.size > 0) {
+    const [kmsUrl] = config().services?.kms_urls ?? [];
+    if (kmsUrl === undefined) throw new Error('KMS enabled but no kms_urls configured in global config');
+    mkdirSync('shared', { recursive: true });
+    writeFileSync('shared/.encrypted-env', encryptedEnv(variables, app.app_id, kmsUrl));
+  }
+  writeFiles();
+  const shared = ['app-compose.json', '.sys-config.json', '.instance_info', '.encrypted-env'];
+  const paths = [...shared.map((name) => `shared/${name}`), '.user-config'].filter((path) => existsSync(path));
+  return Object.fromEntries(paths.map((path) => [basename(path), readFileSync(path, 'base64')]));
+}
+
 export function writeSharedFiles(app: App): void {
+  const hash = textOf(imageFile(app.gcp_config.boot_image || app.os_image, 'auth_hash.txt') ?? '').trim();
+  writeHostFiles(app, `{"spec_version": 2, "os_image_hash": "${hash}"}`);
+  writeAppCompose(app);
+}
+
+export function writeHostFiles(app: App, vmConfig: string): void {
   const { instance_id_seed, app_id } = app;
   writeJson('shared/.instance_info', { instance_id_seed, app_id });
   const { kms_urls = [], gateway_urls = [], pccs_url = '' } = config().services ?? {};
-  const hash = textOf(imageFile(app.gcp_config.boot_image || app.os_image, 'auth_hash.txt') ?? '').trim();
   writeJson('shared/.sys-config.json', {
     kms_urls: kms_urls.length > 0 ? kms_urls : DEFAULT_SERVICES.kms_urls,
     gateway_urls: gateway_urls.length > 0 ? gateway_urls : DEFAULT_SERVICES.gateway_urls,
     pccs_url,
-    vm_config: `{"spec_version": 2, "os_image_hash": "${hash}"}`,
+    vm_config: vmConfig,
   });
+}
+
+export function writeAppCompose(app: App): void {
   writeJson('shared/app-compose.json', {
     manifest_version: 2,
     name: app.name,

@@ -38,7 +38,16 @@ event('change-firmware', 'Google changes the firmware of all later boots; print 
 event('pcr0', 'print the PCR 0 of the next boot', 'pcr0');
 event('restart <instance>', 'restart a machine on its host, and print why it failed', 'restart');
 event('move <instance>', 'restart a machine on another host, and print why it failed', 'moveToAnotherHost');
-event('point <alias> <instance>', 'point the name <alias>.example.com at a machine', 'point');
+event('point <label> <instance>', 'point the name <label>.example.com at a machine', 'point');
+event('use-tool', "switch to another `dstack-cloud`; with upstream's, you point all names", 'useTool').addArgument(
+  new Argument('<tool>').choices(['phala', 'upstream']),
+);
+event('unpack-image <name>', 'put the folder of an OS image for GCP into your home', 'unpackImage');
+event(
+  'stranger <instance> [path]',
+  "boot an instance's application on a stranger's TDX host, and print its key",
+  'bootOnStrangersHost',
+);
 event('destroy <instance>', 'delete a machine with its disk', 'delete');
 event('key <name> [path]', 'boot an instance or an enclave afresh, and print what GetKey gives there', 'keyOf');
 event('log <name>', "print what an instance's containers or an enclave have logged", 'logOf');

@@ -1,0 +1,89 @@
+// Reads a command line of `gcloud`, and writes its answer.
+import { stringify } from 'yaml';
+import { PROJECT_ID } from '../resources.js';
+
+export interface Command {
+  /** Its words, then `<operand>` if it has one, then its flags. A flag that takes a value ends in `=`. */
+  readonly usage: string;
+  readonly run: (operand: string, flags: Flags) => unknown;
+}
+
+const EVERYWHERE = ['--project=', '--format=', '--quiet'];
+
+export class Flags {
+  readonly #values = new Map<string, string[]>();
+
+  add(name: string, value: string): void {
+    this.#values.set(name, [...this.repeated(name), value]);
+  }
+
+  repeated(name: string): readonly string[] {
+    return this.#values.get(name) ?? [];
+  }
+
+  optional(name: string): string | undefined {
+    return this.repeated(name).at(-1);
+  }
+
+  required(name: string): string {
+    const value = this.optional(name);
+    if (value === undefined) throw new Error(`the flag --${name} is required`);
+    return value;
+  }
+
+  list(name: string): readonly string[] | undefined {
+    return this.optional(name)?.split(',');
+  }
+}
+
+const nameOf = ({ usage }: Command): string => usage.replace(/ [-<].*/s, '');
+
+function parse(command: Command, words: string[]): { readonly operand: string; readonly flags: Flags } {
+  const known = [...command.usage.split(/\s+/), ...EVERYWHERE];
+  const [flags, operands] = [new Flags(), [] as string[]];
+  for (let word = words.shift(); word !== undefined; word = words.shift()) {
+    const [, name, attached] = /^--([^=]+)(?:=(.*))?$/s.exec(word) ?? [];
+    if (!word.startsWith('-')) operands.push(word);
+    else if (known.includes(`--${name}`) && attached === undefined) flags.add(String(name), '');
+    else if (known.includes(`--${name}=`)) {
+      const value = attached ?? words.shift();
+      if (value === undefined || value.startsWith('--')) throw new Error(`the flag --${name} needs a value`);
+      flags.add(String(name), value);
+    } else throw new Error(`unrecognized arguments: ${word}`);
+  }
+  const wanted = Number(command.usage.includes('<'));
+  if (operands.length !== wanted) throw new Error(`expected ${wanted} operands, and got ${operands.length}`);
+  return { operand: operands[0] ?? '', flags };
+}
+
+/** Chosen before the command runs, so that an unknown format changes nothing. */
+function printer(format?: string): (answer: unknown) => string {
+  if (format === 'json') return (answer) => `${JSON.stringify(answer ?? [], null, 2)}\n`;
+  if (format === undefined) return (answer) => (typeof answer === 'object' ? stringify(answer) : String(answer ?? ''));
+  const path = /^value\(([\w.]+)\)$/.exec(format)?.[1]?.split('.');
+  if (path === undefined) throw new Error(`this stand-in has no format ${format}`);
+  const valueOf = (resource: unknown): unknown =>
+    path.reduce((value, key) => (value as Record<string, unknown> | undefined)?.[key], resource);
+  const lineOf = (resource: unknown): string => `${[valueOf(resource) ?? []].flat().join(';')}\n`;
+  return (answer) => [answer ?? []].flat().map(lineOf).join('');
+}
+
+/** The user's default project is the only one. @returns the standard output */
+export async function runCommand(commands: readonly Command[], words: readonly string[]): Promise<string> {
+  const command = commands.find((one) =>
+    nameOf(one)
+      .split(' ')
+      .every((word, at) => word === words[at]),
+  );
+  if (command === undefined) throw new Error(`(gcloud) Invalid choice: ${words.join(' ')}`);
+  const path = nameOf(command).split(' ');
+  try {
+    const { operand, flags } = parse(command, words.slice(path.length));
+    const project = flags.optional('project') ?? PROJECT_ID;
+    if (project !== PROJECT_ID) throw new Error(`The project '${project}' was not found`);
+    const print = printer(flags.optional('format'));
+    return print(await command.run(operand, flags));
+  } catch (cause) {
+    throw new Error(`(gcloud.${path.join('.')}) ${(cause as Error).message}`, { cause });
+  }
+}

@@ -1,0 +1,43 @@
+import { callAgent, IMAGE_SOCKET } from '../agent-service.js';
+import { Guest } from '../guest.js';
+import { newHost } from '../host.js';
+import { OS_IMAGES, type OsImageName } from '../os-images.js';
+import type { KeyResult } from './enclaves.js';
+import type { Instance } from './instance.js';
+
+function sameImageOnTdx(image: OsImageName): OsImageName {
+  const [name] =
+    Object.entries(OS_IMAGES).find(([, { platform, hash }]) => platform === 'tdx' && hash === OS_IMAGES[image].hash) ??
+    [];
+  if (name === undefined) throw new Error(`${image} boots only on Google Cloud`);
+  return name as OsImageName;
+}
+
+/**
+ * Boots the application of an instance once on a TDX host outside the project. The host takes the files of the shared
+ * disk, and describes its own machine in place of Google's.
+ * @param files more texts of the guest by absolute path
+ */
+export async function keyOnStrangersHost(
+  instance: Instance,
+  files: Readonly<Record<string, string>>,
+  path: string,
+): Promise<KeyResult> {
+  const { sharedDisk = {}, image, ...deployment } = instance.guest.deployment;
+  const { '.sys-config.json': system, '.user-config': userConfig = '', '.encrypted-env': variables } = sharedDisk;
+  const copy = {
+    ...deployment,
+    image: sameImageOnTdx(image),
+    kmsUrls: (JSON.parse(String(system)) as { kms_urls: string[] }).kms_urls,
+    userConfig: String(userConfig),
+    sealed: variables === undefined ? {} : { '.encrypted-env': variables },
+  };
+  const guest = new Guest(`copy-of-${instance.name}`, copy, newHost('stranger'), { files, isUnnamed: true });
+  try {
+    const failed = await guest.boot();
+    if (failed.length > 0) return { error: await guest.journal(...failed) };
+    return { key: String((await callAgent(guest, IMAGE_SOCKET, 'GetKey', { path }))['key']) };
+  } finally {
+    await guest.stop();
+  }
+}
