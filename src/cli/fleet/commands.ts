@@ -1,4 +1,4 @@
-// The entry points of `dstack fleet status`, `apply`, `backup` and `rotate`.
+// The entry points of `dstack fleet status`, `apply`, `allow`, `revoke`, `backup` and `rotate`.
 import { lockIfPossible } from '../../kms/store/open-key-store.js';
 import { printable } from '../../lib/encoding/printable.js';
 import { CommandError } from '../../lib/errors/command-error.js';
@@ -7,6 +7,11 @@ import { withRemedies } from '../remedies.js';
 import type { CommandResult } from '../command-result.js';
 import { asCommandError } from '../run-command.js';
 import { apply } from './apply.js';
+import { allow } from './apps/allow.js';
+import { recordStatedIds } from './apps/requests.js';
+import { revoke } from './apps/revoke.js';
+import { writeEnclaveSettings } from './apps/versions.js';
+import { pinProviders, withProjectNumber } from './complete-file.js';
 import { backUp } from './backup/backup.js';
 import { about, type Finding, finding, linesOf, PersonMustAct, POLICY, Stopped } from './finding.js';
 import { type FleetFile, readFleetFile } from '../shared/fleet-file/fleet-file.js';
@@ -53,8 +58,21 @@ export async function statusFleet(options: FleetOptions, say: Run['say']): Promi
   return status(run);
 }
 
-export function applyFleet(options: FleetOptions, say: Run['say']): Promise<CommandResult> {
+export async function applyFleet(options: FleetOptions, say: Run['say']): Promise<CommandResult> {
+  await pinProviders(options.file, (line) => say(printable(line)));
   return runLocked(options, say, unlessLeakIsOpen(apply));
+}
+
+export function allowFleet(options: FleetOptions, say: Run['say'], names: readonly string[]): Promise<CommandResult> {
+  return runLocked(options, say, (run) => allow(run, names));
+}
+
+export function revokeFleet(
+  options: FleetOptions,
+  say: Run['say'],
+  targets: readonly string[],
+): Promise<CommandResult> {
+  return runLocked(options, say, (run) => revoke(run, targets));
 }
 
 export function backupFleet(options: FleetOptions, say: Run['say']): Promise<CommandResult> {
@@ -63,6 +81,7 @@ export function backupFleet(options: FleetOptions, say: Run['say']): Promise<Com
 
 export async function rotateFleet(options: RotateOptions, say: Run['say']): Promise<CommandResult> {
   const rotate = chooseRotation(options);
+  await pinProviders(options.file, (line) => say(printable(line)));
   return runLocked(options, say, async (run) => {
     await demandCheckablePolicy(run);
     return rotate(run);
@@ -73,12 +92,18 @@ export async function rotateFleet(options: RotateOptions, say: Run['say']): Prom
  * Chooses the procedure for the options of `dstack fleet rotate`.
  * @throws CommandError USAGE for options that do not go together
  */
-function chooseRotation({ activate = false, leaked = false, revoke = false, app, to }: RotateOptions): Procedure {
+function chooseRotation({
+  activate = false,
+  leaked = false,
+  revoke: revokes = false,
+  app,
+  to,
+}: RotateOptions): Procedure {
   if (app !== undefined && leaked) return unlessLeakIsOpen((run) => rotateLeakedApp(run, app, to));
   if (app !== undefined) return unlessLeakIsOpen((run) => rotateApp(run, app, to));
   if (to !== undefined) throw new CommandError('USAGE', '--to needs --app');
-  if (revoke && !leaked) throw new CommandError('USAGE', '--revoke needs --leaked');
-  if (revoke) return revokeAfterLeak;
+  if (revokes && !leaked) throw new CommandError('USAGE', '--revoke needs --leaked');
+  if (revokes) return revokeAfterLeak;
   if (leaked) return (run) => rotateAfterLeak(run, activate);
   return unlessLeakIsOpen((run) => rotateRoot(run, activate));
 }
@@ -120,14 +145,16 @@ function runOf({ file, without: withoutValues, again = [] }: FleetOptions, say: 
  */
 async function runLocked(options: FleetOptions, say: Run['say'], procedure: Procedure): Promise<CommandResult> {
   const warnings: Finding[] = [];
-  const run = { ...runOf(options, say), warnings };
+  const given = runOf(options, say);
+  const run = { ...given, fleet: await withProjectNumber(given.fleet), warnings };
   const lock = await lockFolder(run.fleet);
   const leftOut = run.without.map((name) => `${name} was left out. It was neither checked nor changed.`);
   try {
     checkFleetFile(run);
     await saveMigration(run);
     await migrateAppEpochs(run.fleet);
-    const text = [...(await procedure(run)), ...leftOut];
+    await recordStatedIds(run.fleet);
+    const text = [...(await procedure(run).finally(() => writeEnclaveSettings(run))), ...leftOut];
     return { text, json: { done: true, text, findings: warnings } };
   } catch (thrown) {
     const error = asCommandError(thrown);

@@ -33,6 +33,16 @@ export function fleetCommand(): Command {
         againOption(),
       ),
     )
+    .addCommand(
+      subcommand('allow', 'allow the present version of these applications')
+        .argument('<name...>', 'the name of a table [app.<name>]')
+        .addOption(againOption()),
+    )
+    .addCommand(
+      subcommand('revoke', 'revoke versions of applications')
+        .argument('<version...>', 'such as web@1, or web for all its versions')
+        .addOption(againOption()),
+    )
     .addCommand(subcommand('backup', 'save the roots for their holders, with policy, settings and audit logs'))
     .addCommand(rotate)
     .addCommand(recoverCommand());
@@ -62,25 +72,26 @@ function recoverCommand(): Command {
 }
 
 /**
- * Defines a subcommand with the options that these four share. It runs the function `<name>Fleet` of commands.ts. With
+ * Defines a subcommand with the options that these six share. It runs the function `<name>Fleet` of commands.ts. With
  * --json, the steps are announced on standard error, so that standard output has only the JSON.
  */
-function subcommand(name: 'status' | 'apply' | 'backup' | 'rotate', description: string): Command {
+function subcommand(name: 'status' | 'apply' | 'allow' | 'revoke' | 'backup' | 'rotate', description: string): Command {
   return new Command(name)
     .description(description)
     .option('-f, --file <file>', 'the description of the fleet', 'fleet.toml')
     .option(
       '--without <name>',
-      'go on without a replica that is down or lost. With a measurement in place of a name, go on although the policy allows that KMS, which is not of this fleet. With an application id, go on although new replicas refuse a platform of it. With `policy`, go on although the command cannot check the policy, since you do that; may be repeated',
+      'go on without a replica that is down or lost. With a measurement in place of a name, go on although the policy allows that KMS, which is not of this fleet. With an application id, go on although new replicas refuse a platform of it, or although its versions outlast a leak. With `policy`, go on although the command cannot check the policy, since you do that; may be repeated',
       several,
       [],
     )
     .option('--json', 'print the result as JSON, and the steps to standard error', false)
     .addHelpText('after', `\n${name === 'status' ? EXIT_STATUS_OF_REPORT : EXIT_STATUS}`)
-    .action(async (options: RotateOptions & { json: boolean }) => {
+    .action(async function (this: Command) {
+      const options = this.opts<RotateOptions & { json: boolean }>();
       const [commands, { runCommand }] = await Promise.all([import('./commands.js'), import('../run-command.js')]);
       await runCommand(options.json, (io) =>
-        commands[`${name}Fleet`](options, (line) => io[options.json ? 'err' : 'out'](line)),
+        commands[`${name}Fleet`](options, (line) => io[options.json ? 'err' : 'out'](line), this.args),
       );
     });
 }

@@ -68,6 +68,9 @@ export const CODES = {
 
   NOT_RETIRED: ['plan', 'run'],
   WINDOW_OPEN: ['plan', 'run'],
+  NOT_OPEN: ['plan', 'run'],
+  NAME_NOT_POINTED: ['plan', 'mend-address'],
+  NOT_DELETED: ['plan', 'inspect'],
   OUTDATED: ['plan', 'add-replicas'],
   REPLACED: ['plan', 'remove-replica'],
 
@@ -108,6 +111,7 @@ export const CODES = {
   REPLACE_LEAKED_ROOT: ['step', 'change-policy'],
   SET_APP_EPOCH: ['step', 'change-policy'],
   MARK_APP_LEAK: ['step', 'change-policy'],
+  ALLOW_VERSIONS: ['step', 'change-policy'],
   REVOKE_VERSIONS: ['step', 'change-policy'],
   CHANGE_CANCELLED: ['step', 'inspect'],
   PLATFORM_REFUSED: ['step', 'inspect'],
@@ -157,6 +161,8 @@ export function finding(code: Code, subject: string, text: string | readonly str
     text: withRemedies([text].flat().join('\n')),
   };
 }
+
+export const REPEAT = finding('NOTE', '', 'Then repeat this command.');
 
 /** The fact that a finding concerns, such as 'identity' or 'roots'. A fact is a group of codes: see CODES. */
 export const factOf = ({ code }: Finding): Fact => CODES[code][0];

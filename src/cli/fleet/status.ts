@@ -4,6 +4,8 @@ import type { CommandResult } from '../command-result.js';
 import { table } from '../table.js';
 import { WORKING_FLEET_FACTS, writeServedRootCa } from './state/demand.js';
 import { about, factOf, type Finding, finding, linesOf, sentencesOf } from './finding.js';
+import { appFindings, type VersionRow, versionRows } from './apps/report.js';
+import { platformFindings } from './planner/look-ahead.js';
 import { judge } from './judge/judge.js';
 import { isFolderBehindPolicy } from './judge/policy.js';
 import { withoutEffects } from './judge/effects.js';
@@ -20,15 +22,19 @@ import { logGaps } from './logs/saved-logs.js';
 /** Reports the state of each replica, and every finding. If the fleet works, this also brings kms-ca.pem up to date. */
 export async function status(run: Run): Promise<CommandResult> {
   const picture = await withDetails(await observe(run));
+  const { view, findings: ofChain } = await chainFindings(run, picture);
   const findings = [
     ...judge(await withPastLeaks(run, picture)),
     ...(await logGaps(run.fleet)),
-    ...(await chainFindings(run, picture)),
+    ...ofChain,
+    ...appFindings(run, view, picture.firstSafeEpoch),
+    ...(await platformFindings(run, picture, view)),
   ];
   if (isFleetWorking(findings)) await writeServedRootCa(picture);
   return reportOf(
     picture,
     findings.map((one) => (isLeftOut(run, one) ? finding('NOTE', one.subject, one.text) : one)),
+    versionRows(run, view),
   );
 }
 
@@ -67,7 +73,7 @@ function nextFleetCommand({ replicas, newestServed, leak }: Picture, findings: r
 }
 
 /** Builds the command's text, JSON and exit status. Only the text leaves out the findings that may follow from others. */
-function reportOf(picture: Picture, allFindings: readonly Finding[]): CommandResult {
+function reportOf(picture: Picture, allFindings: readonly Finding[], versions: readonly VersionRow[]): CommandResult {
   const findings = allFindings.filter(({ code }) => code !== 'NOTE');
   const isProblem = (one: Finding): boolean => !isRemark(one);
   const isUnchecked = about(findings, 'unchecked').length > 0;
@@ -75,7 +81,7 @@ function reportOf(picture: Picture, allFindings: readonly Finding[]): CommandRes
   const rows = picture.replicas.map(rowOf);
   const problems = findings.filter(isProblem).map(sentencesOf);
   const shown = withoutEffects(picture, allFindings);
-  const text = [...tableOf(rows), '', ...notesOf(picture, shown)];
+  const text = [...tableOf(rows), '', ...versionLines(versions), ...notesOf(picture, shown)];
   if (shown.length < allFindings.length)
     text.push('Findings that may only follow from those below are left out. --json has them all.');
   if (problems.length > 0) text.push(...problemLines(picture, shown.filter(isProblem)));
@@ -85,7 +91,7 @@ function reportOf(picture: Picture, allFindings: readonly Finding[]): CommandRes
   if (next !== null) text.push(...nextCommandLines(picture, next, findings));
   return {
     text,
-    json: { replicas: rows, problems, notes: notesOf(picture, allFindings), next, findings },
+    json: { replicas: rows, versions, problems, notes: notesOf(picture, allFindings), next, findings },
     status: problems.length > 0 ? 1 : isUnchecked ? 3 : 0,
   };
 }
@@ -119,6 +125,17 @@ function tableOf(rows: readonly ReturnType<typeof rowOf>[]): readonly string[] {
   const heading = ['replica', 'state', 'release', 'root', 'holds', 'policy', 'host', 'revision'];
   const shortened = rows.map((row) => ({ ...row, host: row.host?.slice(0, 12) }));
   return table([heading, ...shortened.map((row) => Object.values(row).map((cell) => String(cell ?? '-')))]);
+}
+
+function versionLines(versions: readonly VersionRow[]): string[] {
+  const rows = versions.map(({ name, number, state, rootEpoch, composeHash, appId }) => [
+    `${name}@${number ?? '?'}`,
+    state,
+    String(rootEpoch ?? '-'),
+    composeHash.slice(0, 12),
+    appId,
+  ]);
+  return rows.length === 0 ? [] : [...table([['version', 'state', 'root', 'hash', 'application id'], ...rows]), ''];
 }
 
 /** One replica's row in the table and in the JSON. A value that the replica has not shown is null. */

@@ -34,7 +34,7 @@ import {
 import { makeManifest, type Lock, type Members, type Previous, readPrevious } from '../shared/project/manifest.js';
 import { otherOutputs, pinsOfProject } from '../shared/project/outputs.js';
 import { APP_COMPOSE, EXPECT, LOCK, readExpectIn, SEALED_FILES } from '../shared/project/project.js';
-import { readSettings } from '../shared/project/settings.js';
+import { readSettings, type Settings } from '../shared/project/settings.js';
 import {
   isDevelopmentImage,
   isDevelopmentRoot,
@@ -51,6 +51,8 @@ import { initCommandFor, otherAgentAdvice } from '../shared/project/development-
 export interface InitOptions extends IdentityOptions {
   /** The file stood right after `-f`, where Compose takes its name. */
   readonly forcedLikeCompose?: boolean;
+  /** A fleet's values for the settings that dstack-app.toml leaves open. */
+  readonly defaults?: Pick<Settings, 'members' | 'production'>;
 }
 
 const SAME_KEYS = 'Applications with one id get the same keys.';
@@ -62,7 +64,7 @@ export async function init(given: string | undefined, options: InitOptions, io: 
   const bytes = await readInput(file, io);
   const compose = readNamed(file, () => readDockerCompose(bytes));
   const folder = options.output ?? dirname(file);
-  const settings = readSettings(dirname(file));
+  const settings = withDefaults(readSettings(dirname(file)), options);
   const [previous, published] = [readPrevious(folder), readPublished(folder)];
   const projectPins = pinsOfProject(dirname(file), compose);
   const target = await targetOf(file, settings, { previous, projectPins }, options, io);
@@ -187,6 +189,14 @@ export async function init(given: string | undefined, options: InitOptions, io: 
       changes: changes.map((row) => row.join(' ')),
     },
   };
+}
+
+function withDefaults(settings: Settings, { defaults }: InitOptions): Settings {
+  const { members, production } = settings;
+  // Platforms and projects only make sense together.
+  const namesPlaces = (production.platforms ?? production.gcp_projects) !== undefined;
+  const open = namesPlaces ? { os_images: defaults?.production.os_images } : defaults?.production;
+  return { ...settings, members: { ...defaults?.members, ...members }, production: { ...open, ...production } };
 }
 
 const rowOfHolders = ({ right, services }: Holders): string[] => [right, services.join(', ') || 'none'];

@@ -105,20 +105,22 @@ it('leaves a leaked root after a delay, and brings no revoked image or cancelled
   await (
     await governance.schedule(governance.timelock, 'updateDelay(uint256)', 2n)
   )();
-  expect(await sign('rotate --leaked --activate')).toMatch(/Change 6: remove every KMS but .* activate root epoch 2/);
+  const activate = `rotate --leaked --activate --without ${APP.appId}`;
+  expect(await operator.run('rotate --leaked --activate', 1)).toMatch(
+    new RegExp(`nothing was activated.*the application ${APP.appId}`, 's'),
+  );
+  expect(await sign(activate)).toMatch(/Change 6: remove every KMS but .* activate root epoch 2/);
   expect(JSON.stringify(changes().at(-1))).not.toContain(image);
   for (const record of changes().slice(-1))
     await governance.send([{ to: governance.timelock, data: contractFunction(CANCEL)(idOf(proposalOf(record))).data }]);
-  expect(await operator.run('rotate --leaked --activate', 1)).toContain('--again 6');
-  await sign('rotate --leaked --activate --again 6');
+  expect(await operator.run(activate, 1)).toContain('--again 6');
+  await sign(`${activate} --again 6`);
   expect(await operator.run('status', 1)).toMatch(/Change 7: .*Waiting for the timelock until/s);
   await node.chain.rpc('evm_increaseTime', 2);
   await node.chain.rpc('anvil_mine');
   await sign('rotate --leaked --activate');
-  expect(await finish('rotate --leaked --activate', 4)).toMatch(/Root epoch 2 is served.*--without policy/s);
-  await operator.run('rotate --leaked --activate --without policy');
-  expect(await operator.run('status', 3)).toContain('--without policy');
-  await operator.run('status --without policy');
+  expect(await finish('rotate --leaked --activate')).toContain('Root epoch 2 is served');
+  await operator.run('status');
   expect(await operator.run('rotate --leaked --revoke', 1)).toContain('nothing was revoked');
   expect(await operator.key(old)).toContain('self authorization failed');
 });

@@ -25,7 +25,7 @@ import { sinceLastBackup } from './last-backup.js';
 import { fetchLateLogs } from '../logs/late-logs.js';
 import { observe, type Picture } from '../state/picture.js';
 import { policyCopy } from '../policy/store-contents.js';
-import type { Administered } from '../state/replicas.js';
+import { type Administered, answersOnAdminPort } from '../state/replicas.js';
 import { refused, type Run, warn } from '../run.js';
 import { mergeReturnedLogFiles, saveLogOf, warnOfGaps } from '../logs/saved-logs.js';
 
@@ -107,6 +107,14 @@ export async function ensureBackup(run: Run): Promise<string> {
   return (await saveRoots(run, picture)).advice;
 }
 
+/** Makes a backup from the replicas that answer on their admin port. Returns a sentence for the operator. */
+export async function backUpFromAny(run: Run, { fleet, replicas }: Picture): Promise<string> {
+  const answering = replicas.filter(answersOnAdminPort).map(({ name }) => name);
+  const others = fleet.replicas.map(({ name }) => name).filter((name) => !answering.includes(name));
+  const narrowed = { ...run, without: [...run.without, ...others] };
+  return (await saveRoots(narrowed, await observe(narrowed))).advice;
+}
+
 /**
  * True if a replica has been shown a backup of the newest root, and the last backup in backups/ has that root, the
  * files of every machine and the present policy.
@@ -168,7 +176,7 @@ async function saveRoots(run: Run, picture: Picture): Promise<SavedRoots> {
  * True if the replica has the same backup settings as fleet.toml. A replica encrypts its backup
  * for the holders in its own settings.
  */
-function hasHoldersOfFleetFile(fleet: FleetFile, replica: Administered): boolean {
+export function hasHoldersOfFleetFile(fleet: FleetFile, replica: Administered): boolean {
   return !settingsDifferingFromFile(fleet, replica).some((name) => name.startsWith('core.backup'));
 }
 

@@ -24,6 +24,8 @@ const recordSchema = z.object({
   /** A machine that pins its key provider has this measurement under the VMM of upstream dstack 0.5. */
   secondMeasurement: hexText(32).optional(),
   osImage: hexText(32).nullable(),
+  zone: z.string().optional(),
+  device: hexText(32).optional(),
   tokenHash: hexText(32).nullable(),
   expectedRoot: z.string().nullable(),
   /** The values of fleet.toml from which it was described, as JSON by their dotted keys. */
@@ -35,10 +37,16 @@ const recordSchema = z.object({
 /** The fields of machine.json, apart from the machine's addresses. */
 export interface Description {
   readonly isAdopted: boolean;
-  /** The computed measurement. For an adopted machine it is the one that the machine showed, if any. */
+  /**
+   * The computed measurement. On Google Cloud it is the verified one, and null until then. For an adopted machine it is
+   * the one that the machine showed, if any.
+   */
   readonly measurement: string | null;
   readonly secondMeasurement?: string | undefined;
   readonly osImage: string | null;
+  /** Only a machine on Google Cloud has a zone, and the device id of the host on which it was last verified. */
+  readonly zone?: string | undefined;
+  readonly device?: string | undefined;
   readonly tokenHash: string | null;
   /** The public k256 key of the root that it pins; null for the first machine, and for an adopted one. */
   readonly expectedRoot: string | null;
@@ -103,6 +111,20 @@ export function saveLogEnds(machine: Machine, logEnds: Readonly<Record<string, n
   return disk.replace(path, jsonText({ ...Object(loadConfigFile(path)), logEnds }), 0o644);
 }
 
+/** The evidence from which the measurement and the device in a machine's record were taken. */
+export const evidenceFile = ({ folder }: Machine): string => join(folder, 'evidence.json');
+export const readEvidenceOf = (machine: Machine): Uint8Array => Buffer.from(readKept(evidenceFile(machine)));
+
+export async function saveIdentity(
+  machine: Machine,
+  identity: Record<'measurement' | 'device', string>,
+  evidence: Uint8Array,
+): Promise<void> {
+  const path = recordFile(machine);
+  await keep(evidenceFile(machine), evidence);
+  await disk.replace(path, jsonText({ ...Object(loadConfigFile(path)), ...identity }), 0o644);
+}
+
 /** Moves a machine's folder to `retired/<name>`. If that name is taken, it uses `retired/<name>.2` and so on. */
 export async function retireMachine({ directory }: Folder, { name, folder }: Machine): Promise<void> {
   const parent = join(directory, 'retired');
@@ -153,7 +175,8 @@ function asUsageError(error: unknown, subject: string): unknown {
 
 export const recordFile = ({ folder }: Pick<Machine, 'folder'>): string => join(folder, RECORD);
 export const vmFile = ({ folder }: Pick<Machine, 'folder'>): string => join(folder, 'vm.json');
-export const readAppComposeOf = ({ folder }: Machine): string => readKept(join(folder, APP_COMPOSE), decodeExactText);
+export const appComposeFile = ({ folder }: Machine): string => join(folder, APP_COMPOSE);
+export const readAppComposeOf = (machine: Machine): string => readKept(appComposeFile(machine), decodeExactText);
 
 /** The text of a machine's vm.json; "" if it has none. */
 export const readVm = (machine: Machine): string => (existsSync(vmFile(machine)) ? readKept(vmFile(machine)) : '');
@@ -167,6 +190,13 @@ export type Mark = 'listed' | 'set-up' | 'log-not-saved';
 
 export const hasMark = ({ folder }: Machine, mark: Mark): boolean => existsSync(join(folder, mark));
 export const setMark = ({ folder }: Machine, mark: Mark): Promise<void> => keep(join(folder, mark), '');
+
+/** The mark `listed` has the device that was last allowed for the machine, if any. */
+export const listedDevice = (machine: Machine): string =>
+  hasMark(machine, 'listed') ? readKept(join(machine.folder, 'listed')).trim() : '';
+
+export const markListed = ({ folder }: Machine, device: string | null): Promise<void> =>
+  keep(join(folder, 'listed'), device ?? '');
 
 /** The text of a mark log-not-saved that can be cleared. An empty one is for good. */
 const UNFETCHED = 'The machine may still have its log.';

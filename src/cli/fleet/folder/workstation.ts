@@ -28,6 +28,8 @@ const STATE = [
   'secrets/{admin-*.token,.gitignore}',
   '{kms-ca.pem,app-epochs.json,changes.json,leak.json,leaked-roots.json,leaked-versions.json}',
   'unchecked-leak-*.json',
+  '{apps.json,gcp.json,pins/*.pem}',
+  'apps/*/*/{app-compose.json,expect.json,app.json}',
 ];
 
 /**

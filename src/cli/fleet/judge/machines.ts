@@ -93,9 +93,9 @@ function* notServingFindings(picture: Picture): Iterable<Finding> {
   for (const replica of picture.replicas) {
     if (serves(replica) || lacksKeys(replica)) continue;
     const { name, state, code, why } = replica;
-    yield state === 'down'
-      ? finding(code, name, `${name}: ${why}. ${START_MACHINE}`, command)
-      : finding(code, name, `${name}: ${why}`);
+    if (state === 'unverified') yield finding(code, name, `${name}: ${why}. Run \`${command}\``, command);
+    else if (state === 'down') yield finding(code, name, `${name}: ${why}. ${START_MACHINE}`, command);
+    else yield finding(code, name, `${name}: ${why}`);
   }
 }
 

@@ -6,7 +6,7 @@ import { z } from 'zod';
 import { aggregatedMeasurement } from '../../../attestation/wire/aggregated-measurement.js';
 import { hex } from '../../../lib/encoding/hex.js';
 import { type Finding, finding } from '../finding.js';
-import { leavesOf } from '../../shared/fleet-file/fleet-file.js';
+import { leavesOf } from '../../shared/fleet-file/machine-settings.js';
 import type { Machine } from '../folder/machines.js';
 import { measurementsOf } from '../machines/machines.js';
 import { isReplacingRoot } from '../leak/open-leak.js';

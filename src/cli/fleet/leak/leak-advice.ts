@@ -1,4 +1,5 @@
 // The advice for each step after the leak of a root. rotate-leaked.ts decides when to give it.
+import { allowAdvice } from '../apps/versions.js';
 import { LOSE_MUTUAL_TLS } from '../../delayed-effects.js';
 import { type Finding, finding, PersonMustAct } from '../finding.js';
 import { type FleetFile, hasDatabase, type ReplicaEntry } from '../../shared/fleet-file/fleet-file.js';
@@ -13,7 +14,7 @@ import { isInFleetFile, namesOf, type Serving } from '../state/replicas.js';
 import type { TokenKeys } from '../rotation/token-keys.js';
 
 export const UNREAD_POLICY =
-  'This command does not read the contracts of applications, so it has not checked that their versions are revoked. Revoke every earlier version yourself, with `dstack chain revoke`.';
+  'The new root was activated without a change of this folder, so it is not checked that the earlier versions are revoked. Revoke every earlier version yourself, with `dstack chain revoke`.';
 
 export const SEAL_NOTHING =
   'Tell the owners of all applications to seal no secret until the new root is active. The old replicas do not know of the leak, and the thief could open such a secret.';
@@ -114,6 +115,7 @@ export function askForActivation(fleet: FleetFile, epoch: number, root: Root): P
     `Root epoch ${epoch} is made and verified. From its activation on, the old KMSs serve nothing, and no dstack guest with the old pin boots.`,
     `Until then, ${currentCaFile(fleet)} is the certificate of the leaked root. The new pin is --root-ca ${root.ca_pubkey}, an option of \`dstack init\`.`,
     `Running guests keep their keys, so restart none before its data is copied out. ${LOSE_MUTUAL_TLS}`,
+    ...allowAdvice(fleet),
     `Run \`${command}\`.`,
   ];
   return new PersonMustAct(finding('NEXT_COMMAND', '', lines, command));
@@ -178,10 +180,14 @@ export function askToMoveApplications(
  * The last sentences after a leak. They claim that nothing from before the leak is allowed only if the commands can
  * read the policy, and no audit records were missing.
  */
-export function closingWords(fleet: FleetFile): string[] {
-  if (fleet.policy === null)
+export function closingWords(fleet: FleetFile, hasCheckedVersions: boolean): string[] {
+  if (!hasCheckedVersions)
     return ['The steps are finished. You have vouched for the revocations, which this command cannot check.'];
   if (recordsOf(fleet).uncheckedLeaks.length > 0)
     return ['The known versions are revoked, but audit records were missing: run `dstack fleet status`.'];
+  if (fleet.policy === null)
+    return [
+      `No machine from before the leak is allowed any more, and no such version of an application in ${fleet.path}.`,
+    ];
   return ['No machine and no version from before the leak is allowed any more.'];
 }

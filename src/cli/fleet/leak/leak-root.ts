@@ -1,5 +1,7 @@
 // Makes the root that follows a leak, and puts it in force. The old machines are those from before the leak, which have
 // left fleet.toml.
+import { allowancesDue, removalsBeforeRoot } from '../apps/requests.js';
+import { readApps } from '../folder/apps.js';
 import { listsOf } from '../policy/chain-lists.js';
 import { DEPLOY_AGAIN, finding, PersonMustAct } from '../finding.js';
 import { readMachines } from '../folder/machines.js';
@@ -100,11 +102,12 @@ export async function activateAfterLeak(run: Run, epoch: number, root: Root): Pr
       );
 }
 
-/** One change removes the old machines and activates the root, so that no old machine is ever allowed beside the new root. */
+/** One change removes the old machines and versions and activates the root, so that none is ever allowed beside the new root. */
 async function replacement(run: Run, epoch: number, root: Root): Promise<Change> {
   const { fleet } = run;
   const kept = [...listedNamesByMeasurement(fleet).keys()];
   const known = readMachines(fleet).flatMap(measurementsOf);
+  const knownApps = [...[...readApps(fleet).values()].map(({ id }) => id), ...(run.withoutApps ?? [])];
   return {
     code: 'REPLACE_LEAKED_ROOT',
     subject: String(epoch),
@@ -113,7 +116,9 @@ async function replacement(run: Run, epoch: number, root: Root): Promise<Change>
       { kind: 'end-stays', epoch },
       ...registration(epoch, root).edits,
       ...(await listsOf(run, epoch)),
-      activation(epoch, root, null),
+      ...removalsBeforeRoot(fleet, epoch),
+      ...allowancesDue(run, epoch),
+      { ...activation(epoch, root, null), knownApps },
     ],
   };
 }

@@ -3,14 +3,16 @@
 import { leakedTokenHash } from '../machines/admin-tokens.js';
 import { finding, type Finding, PersonMustAct } from '../finding.js';
 import type { FleetFile } from '../../shared/fleet-file/fleet-file.js';
-import { readMachines } from '../folder/machines.js';
+import { hasMark, readMachines } from '../folder/machines.js';
 import { type Leak, saveLeak } from '../../shared/fleet-folder/records.js';
 import { trustedRoots } from '../../shared/fleet-folder/roots.js';
 import { restoreAdvice } from '../judge/machines.js';
 import { lookAt } from '../state/look.js';
-import { describeMachine } from '../machines/machines.js';
-import { addToPolicyOnce } from '../machines/allowance.js';
-import { deploymentAdvice } from '../machines/new-machines.js';
+import { describeMachine, measurementsOf } from '../machines/machines.js';
+import { changePolicy, readPolicy } from '../policy/change-policy.js';
+import { measurementsInForce } from '../policy/policy.js';
+import { allowance, noLongerAllowed } from '../machines/allowance.js';
+import { deploymentAdvice } from '../machines/host.js';
 import { isInFleetFile, lacksKeys, type NotServing, serves } from '../state/replicas.js';
 import { refused, type Run } from '../run.js';
 
@@ -22,6 +24,7 @@ import { refused, type Run } from '../run.js';
 export async function demandOldMachine(run: Run, leak: Leak): Promise<void> {
   const old = await lookAt(run, 'leaving');
   if (old.some(serves)) return;
+  demandStandInPossible(run.fleet, 'the new root is not made');
   const notServing = old.filter((one): one is NotServing => !serves(one));
   const lost = notServing.filter((one) => one.state === 'down' || lacksKeys(one));
   // `describeStandIn` may have put another machine at the address of a lost one. One of the two then looks unusable,
@@ -35,8 +38,24 @@ export async function demandOldMachine(run: Run, leak: Leak): Promise<void> {
     await describeStandIn(run, leak);
     return demandOldMachine(run, leak);
   }
-  await addToPolicyOnce(run, [target]);
+  await allowOnce(run, target);
   throw askForRestore(run.fleet, target);
+}
+
+/** On Google Cloud, only `apply` brings up a machine that can take a backup. @throws CommandError REFUSED */
+export function demandStandInPossible({ gcp }: FleetFile, heading: string): void {
+  if (gcp === null) return;
+  throw refused(
+    `${heading}, since the new root is made from the keys of an old machine, and none serves. Start one. If all are lost, see "A leak after the loss of every replica" in docs/guides/cloud.md`,
+  );
+}
+
+/** A machine that has left the policy may have been revoked, so only a person may put it back. */
+async function allowOnce(run: Run, machine: NotServing): Promise<void> {
+  if (!hasMark(machine, 'listed')) return changePolicy(run, allowance(run.fleet, [machine]));
+  const view = await readPolicy(run);
+  if (view?.kmss && !measurementsOf(machine).every((one) => measurementsInForce(view).includes(one)))
+    throw noLongerAllowed(run.fleet, machine);
 }
 
 function unusableFinding({ code, name, why }: NotServing): Finding {
@@ -45,7 +64,7 @@ function unusableFinding({ code, name, why }: NotServing): Finding {
 
 /** Asks the operator to restore a backup to this old machine, and first to deploy or start it if it is down. */
 function askForRestore(fleet: FleetFile, target: NotServing): PersonMustAct {
-  const deploy = lacksKeys(target) ? [] : deploymentAdvice(fleet, target);
+  const deploy = lacksKeys(target) ? [] : [deploymentAdvice(fleet, target)];
   const cause =
     'The new root is made from the keys of an old machine, and none serves. Start one that has them. If all are lost';
   return new PersonMustAct(...deploy, restoreAdvice(target, cause));

@@ -16,7 +16,9 @@ import {
   savePolicyBeforeActivation,
 } from '../../shared/fleet-folder/records.js';
 import { distrustPendingRoot, newestServed, type Root, trustedRoots } from '../../shared/fleet-folder/roots.js';
-import { spreadRoots } from '../machines/handover.js';
+import { deploymentsUnder } from '../apps/allow.js';
+import { removalsBeforeRoot } from '../apps/requests.js';
+import { type ChangeRecord, readChanges } from '../folder/changes.js';
 import { judge } from '../judge/judge.js';
 import {
   askForActivation,
@@ -34,12 +36,13 @@ import {
 } from './leak-advice.js';
 import { checkHandovers, retireOldMachines } from './leak-logs.js';
 import { activateAfterLeak, makeRoot } from './leak-root.js';
-import { demandOldMachine } from './leak-source.js';
+import { demandOldMachine, demandStandInPossible } from './leak-source.js';
 import { lookAt } from '../state/look.js';
 import { outdatedMachines } from '../machines/machines.js';
-import { demandDeployed, describeAndList } from '../machines/new-machines.js';
+import { converge } from '../planner/converge.js';
+import { RULES } from '../planner/rules.js';
 import { AFTER_LEAK } from './open-leak.js';
-import { observe, withDetails } from '../state/picture.js';
+import { withDetails } from '../state/picture.js';
 import { kmsCommand } from '../policy/by-hand.js';
 import { changePolicy, readPolicy } from '../policy/change-policy.js';
 import { measurementsIn } from '../policy/policy.js';
@@ -82,8 +85,7 @@ export async function revokeAfterLeak(run: Run): Promise<readonly string[]> {
   if (run.fleet.policy === null)
     throw refused(
       'nothing was revoked.',
-      UNREAD_POLICY,
-      'Revoke the versions only when all data is copied out of the old guests.',
+      'On a chain, the activation of the new root revokes the earlier versions. `dstack fleet revoke` revokes any other.',
     );
   const { leak } = recordsOf(run.fleet);
   if (leak === null && (await servesRootAfterLeak(run))) {
@@ -132,7 +134,7 @@ async function confirmFinished(run: Run): Promise<readonly string[]> {
   if (leakedPinFindings.length > 0) throw new PersonMustAct(...leakedPinFindings);
   demandOwnRevocations(run, ['The leaked root is replaced.']);
   return [
-    run.fleet.policy !== null
+    hasCheckedVersions(run.fleet)
       ? 'The steps after the last leak are finished.'
       : 'The leaked root is replaced. You have vouched for the revocations, which this command cannot check.',
     ...whatWasNotChecked(picture),
@@ -156,6 +158,7 @@ async function recordLeak(run: Run): Promise<Leak> {
     );
   await demandPolicyAt(run, leakedEpoch);
   demandCurrentFolder(oldMachines);
+  if (!oldMachines.some(serves)) demandStandInPossible(fleet, 'the leak is not recorded yet');
   say(`Recording that the roots up to epoch ${leakedEpoch} have leaked.`);
   say(SEAL_NOTHING);
   if (fleet.config.backup !== null)
@@ -222,9 +225,7 @@ async function prepareRoot(run: Run, leak: Leak): Promise<{ root: Root; isActive
   const isFirstRun = !isMade && !readMachines(fleet).some((one) => isInFleetFile(fleet, one));
   // Before the new machines are added to the policy, an old machine must show which policy is in force.
   if (isFirstRun && run.without.length === 0) await demandOldMachine(run, leak);
-  await describeAndList(run, fleet.replicas, rootEpoch);
-  const picture = await observe(run);
-  await demandDeployed(run, picture);
+  const picture = await converge(run, RULES.newMachines);
   const isActive = await isActivated(run, rootEpoch);
   if (isActive && !picture.replicas.some(serves)) throw reportLostRoot(fleet, rootEpoch);
   // Until the new root exists, every version so far pins the leaked one. A version that is allowed later may pin either.
@@ -254,7 +255,7 @@ async function activateAndBackUp(run: Run, epoch: number, root: Root, isActive: 
   const policy = isActive ? null : await policyCopy(fleet);
   if (policy !== null) await savePolicyBeforeActivation(fleet, policy);
   await activateAfterLeak(run, epoch, root);
-  await spreadRoots(run, await lookAt(run, 'listed'));
+  await converge(run, RULES.newRoot);
   say(await ensureBackup(run));
   await savePolicyBeforeActivation(fleet, null);
 }
@@ -267,6 +268,7 @@ async function finishLeakSteps(run: Run, { rootEpoch, versions }: Leak): Promise
   const { fleet } = run;
   const picture = await withDetails(await demandWorkingFleet(run));
   await demandOnlyNewKmss(run);
+  await changePolicy(run, { code: 'REVOKE_VERSIONS', subject: '', edits: removalsBeforeRoot(fleet, rootEpoch) });
   const replicas = wholeFleetIn(picture);
   const tokenKeys = await writeTokenKeys(run, replicas[0]);
   const summary = [...newRootSummaryLines(fleet, rootEpoch, replicas, tokenKeys), ...whatWasNotChecked(picture)];
@@ -277,17 +279,31 @@ async function finishLeakSteps(run: Run, { rootEpoch, versions }: Leak): Promise
     throw askToMoveApplications(fleet, summary, stillAllowed, onLeakedRoot);
   const backupAdvice = await ensureBackup(run);
   demandOwnRevocations(run, [...summary, backupAdvice, MOVE_APPLICATIONS]);
+  await converge(run, RULES.names);
   await closeLeak(fleet, versions);
-  return [...summary, backupAdvice, ...closingWords(fleet)];
+  return [
+    ...summary,
+    backupAdvice,
+    ...deploymentsUnder(run, rootEpoch),
+    ...closingWords(fleet, hasCheckedVersions(fleet)),
+  ];
+}
+
+/** False only on a chain, for a root that was activated without a change of these commands. */
+function hasCheckedVersions(fleet: Run['fleet']): boolean {
+  const subject = String(recordsOf(fleet).firstSafeEpoch);
+  const isReplacement = (change: ChangeRecord): boolean =>
+    change.code === 'REPLACE_LEAKED_ROOT' && change.subject === subject;
+  return fleet.policy !== null || readChanges(fleet).some((change) => isReplacement(change) && change.fate === 'done');
 }
 
 /**
- * Without a policy file nothing shows the revocations, so the steps end only when the operator has vouched for them.
+ * If nothing shows the revocations, the steps end only when the operator has vouched for them.
  * @param done the lines that say how far the steps have come
  * @throws PersonMustAct
  */
 function demandOwnRevocations({ fleet, withoutPolicy = false }: Run, done: readonly string[]): void {
-  if (fleet.policy !== null || withoutPolicy) return;
+  if (hasCheckedVersions(fleet) || withoutPolicy) return;
   const step = `When all of those are revoked, repeat this command with --without ${POLICY}.`;
   throw new PersonMustAct(finding('NOTE', '', done), finding('POLICY_NOT_CHECKED', POLICY, [UNREAD_POLICY, step]));
 }

@@ -15,13 +15,12 @@ import type { Root } from '../../shared/fleet-folder/roots.js';
 import { judge } from '../judge/judge.js';
 import { replicasShowingPolicy } from '../judge/policy.js';
 import { SLOW_CALL_MS } from '../state/main-port.js';
-import { observe } from '../state/picture.js';
+import { observe, type Picture } from '../state/picture.js';
 import { askForPolicyChange } from '../policy/change-policy.js';
 import {
   type Administered,
   answersOnAdminPort,
   isInFleetFile,
-  lacksKeys,
   newestHeldRootEpoch,
   onboardUrl,
   type Replica,
@@ -41,7 +40,7 @@ const WINDOW_SECONDS = 120;
  * is no obstacle, since a full log keeps room for the record of a handover. Without an admin port, only its readiness
  * is known.
  */
-function canHandOver({ isReady, port }: Serving): boolean {
+export function canHandOver({ isReady, port }: Serving): boolean {
   if (port === null) return isReady;
   const { handover, checks } = port.status;
   return handover !== 'off' && checks.every(({ name, status }) => status !== 'failed' || name === 'audit log');
@@ -60,7 +59,11 @@ function betterSourceFirst(a: Serving, b: Serving): number {
 export async function sourceAmong(run: Run, replicas: readonly Replica[]): Promise<Serving> {
   const [source] = replicas.filter(serves).filter(canHandOver).toSorted(betterSourceFirst);
   if (source !== undefined) return source;
-  const picture = await observe(run);
+  throw noSourceAmong(await observe(run), replicas);
+}
+
+/** Gives the reasons why none of these replicas can hand the roots over. */
+export function noSourceAmong(picture: Picture, replicas: readonly Replica[]): Stopped {
   // A finding whose remedy is to run a command is left out, since that command would only lead back to this step.
   const faults = about(judge({ ...picture, replicas }), ...WORKING_FLEET_FACTS).filter(
     ({ remedy }) => remedy !== 'run',
@@ -72,7 +75,7 @@ export async function sourceAmong(run: Run, replicas: readonly Replica[]): Promi
       ({ name }) =>
         `${name}: its configuration turns the handover off. Do not restart it before you have read "If handover is off" in docs/reference/kms-by-hand.md`,
     );
-  throw new Stopped('REFUSED', faults, 'no replica is ready to hand the root keys over:', ...turnedOff);
+  return new Stopped('REFUSED', faults, 'no replica is ready to hand the root keys over:', ...turnedOff);
 }
 
 /** The root that a machine in its setup has made or received; null until then. */
@@ -165,21 +168,18 @@ export async function closeHandoverWindows({ say }: Run, replicas: readonly Repl
   }
 }
 
-/**
- * Joins each of these replicas that waits for its keys, unless it is adopted, and has the others fetch the roots that
- * they lack. It first closes any handover window that an earlier command has left open.
- * @param sources the replicas from which the roots may be taken
- */
+/** The replicas that lack a root which one of these sources holds. */
+export function lackingRoots(replicas: readonly Replica[], sources: readonly Replica[]): Administered[] {
+  const newest = Math.max(...sources.filter(serves).map(newestHeldRootEpoch));
+  return replicas.filter(answersOnAdminPort).filter((one) => newestHeldRootEpoch(one) < newest);
+}
+
+/** Has each of these replicas fetch the roots that it lacks. It first closes any window that an earlier command has left open. */
 export async function spreadRoots(run: Run, replicas: readonly Replica[], sources = replicas): Promise<void> {
   await closeHandoverWindows(run, sources);
-  const newest = Math.max(...sources.filter(serves).map(newestHeldRootEpoch));
-  // The joins come first. A replica that can store no further root stops the command below, and a new machine may be
-  // meant to replace it.
-  for (const replica of replicas) if (lacksKeys(replica) && !replica.isAdopted) await join(run, replica, sources);
-  for (const replica of replicas.filter(answersOnAdminPort)) {
-    if (newestHeldRootEpoch(replica) >= newest) continue;
+  for (const replica of lackingRoots(replicas, sources)) {
     const source = await sourceAmong(run, sources);
-    await withHandoverWindow(run, source, () => fetchRoots(run, replica, source, newest));
+    await withHandoverWindow(run, source, () => fetchRoots(run, replica, source, newestHeldRootEpoch(source)));
   }
 }
 
@@ -199,7 +199,7 @@ async function fetchRoots(
 }
 
 /** Gets a new machine the root keys from one of the sources, unless an earlier run has done so, and ends its setup. */
-async function join(run: Run, machine: Machine, sources: readonly Replica[]): Promise<void> {
+export async function join(run: Run, machine: Machine, sources: readonly Replica[]): Promise<void> {
   if ((await rootInSetupOf(machine)) === null) {
     const source = await sourceAmong(run, sources);
     run.say(`Joining ${machine.name} to ${source.name}.`);

@@ -49,7 +49,7 @@ export function machineFiles(
 ) {
   const { name, url, admin, shape } = entry;
   const providerPin = pinsProvider ? { key_provider_id: String(shape.key_provider) } : {};
-  const compose = composeFile(shape.image, configFiles(fleet, entry, facts));
+  const compose = composeFile(fleet, entry, facts);
   const { text } = makeManifest(
     readDockerCompose(Buffer.from(compose)),
     // The audit log reserves room on the disk, which ZFS does not honour.
@@ -104,17 +104,30 @@ function certificatesIn(path: string): string {
 }
 
 /**
- * The text of a replica's Compose file, with these configuration files embedded. The service is that of
+ * The text of a replica's Compose file, with its configuration files embedded. The service is that of
  * deploy/kms/docker-compose.yaml, whose comments give the reasons for its options.
+ * @param published the machine's own ports
+ * @param variables those that the service takes from the machine
  */
-function composeFile(image: string | undefined, files: Readonly<Record<string, string>>): string {
+export function composeFile(
+  fleet: FleetFile,
+  entry: ReplicaEntry,
+  facts: MachineFacts,
+  published: Readonly<Record<keyof typeof PORTS, number>> = PORTS,
+  variables: readonly string[] = [],
+): string {
+  const files = configFiles(fleet, entry, facts);
+  const environment = {
+    ...Object.fromEntries(variables.map((name) => [name, null])),
+    ...(EXTRA_CA in files && { NODE_EXTRA_CA_CERTS: `${CONFIG_FOLDER}/${EXTRA_CA}` }),
+  };
   const kms = {
-    image,
+    image: entry.shape.image,
     restart: 'always',
-    ports: Object.values(PORTS).map((port) => `${port}:${port}`),
+    ports: [`${published.main}:${PORTS.main}`, `${published.admin}:${PORTS.admin}`],
     volumes: ['/var/run/dstack.sock:/var/run/dstack.sock', `keys:${DISK}`],
     configs: Object.keys(files).map((source) => ({ source, target: `${CONFIG_FOLDER}/${source}` })),
-    ...(EXTRA_CA in files ? { environment: { NODE_EXTRA_CA_CERTS: `${CONFIG_FOLDER}/${EXTRA_CA}` } } : {}),
+    ...(Object.keys(environment).length > 0 && { environment }),
     cap_drop: ['ALL'],
     security_opt: ['no-new-privileges:true'],
     mem_limit: '1g',

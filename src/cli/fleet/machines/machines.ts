@@ -6,7 +6,7 @@ import { hex } from '../../../lib/encoding/hex.js';
 import { CommandError } from '../../../lib/errors/command-error.js';
 import { readCompose } from '../../image/compose-file.js';
 import { APP_COMPOSE, EXPECT, firstAppId } from '../../shared/project/project.js';
-import { type FleetFile, leavesOf, type ReplicaEntry } from '../../shared/fleet-file/fleet-file.js';
+import { type FleetFile, type ReplicaEntry } from '../../shared/fleet-file/fleet-file.js';
 import { platformOfShape } from '../../shared/fleet-file/fleet-schema.js';
 import {
   createMachineFolder,
@@ -20,7 +20,7 @@ import {
 import { imageName, namedFileExists, namedPath } from '../../shared/fleet-folder/named-files.js';
 import { machineFolder } from '../../shared/fleet-folder/paths.js';
 import { machineFiles, readCopied } from './machine-files.js';
-import { COPIED_FILES, type MachineFacts, withPaths } from '../../shared/fleet-file/machine-settings.js';
+import { COPIED_FILES, leavesOf, type MachineFacts, withPaths } from '../../shared/fleet-file/machine-settings.js';
 import { migratedInputs } from '../../shared/fleet-file/migration.js';
 import { canPinProvider, type Measured, measureReal, measureSimulated } from './measure-machine.js';
 
@@ -30,6 +30,11 @@ import { canPinProvider, type Measured, measureReal, measureSimulated } from './
  */
 export const measurementsOf = (machine: Pick<Machine, 'measurement' | 'secondMeasurement'>): string[] =>
   [machine.measurement, machine.secondMeasurement].flatMap((one) => one ?? []);
+
+/** The device id that was verified, or else the one that fleet.toml states. A stand-in has that of the first entry. */
+export function deviceOf({ replicas }: FleetFile, { name, device }: Machine): string | null {
+  return device ?? (replicas.find((one) => one.name === name) ?? replicas[0])?.shape.device ?? null;
+}
 
 export const tokenGenerationOf = ({ inputs }: Machine): number => Number(inputs['machine.token_generation'] ?? 1);
 

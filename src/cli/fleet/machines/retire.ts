@@ -1,125 +1,106 @@
 // Retires the machines that fleet.toml no longer lists.
-import { about, type Finding, finding, PersonMustAct, Stopped } from '../finding.js';
 import type { FleetFile } from '../../shared/fleet-file/fleet-file.js';
+import { finding } from '../finding.js';
 import { type Machine, noteUnfetchedLog, readMachines, retireMachine } from '../folder/machines.js';
-import { judge } from '../judge/judge.js';
-import { holdsRootEpoch, requiredRootEpoch } from '../judge/roots.js';
-import { look } from '../state/look.js';
-import { measurementsOf } from './machines.js';
-import { observe, type Picture } from '../state/picture.js';
+import { noteSavedLog, noteUnsavedLog, saveLogOf } from '../logs/saved-logs.js';
 import { instructions } from '../policy/by-hand.js';
 import { changePolicy, readPolicy } from '../policy/change-policy.js';
-import type { Change } from '../policy/change.js';
-import { answersOnAdminPort, isInFleetFile, lacksKeys, type Replica, serves, type Serving } from '../state/replicas.js';
-import { pollUntil, type Run } from '../run.js';
-import { noteSavedLog, noteUnsavedLog, saveLogOf } from '../logs/saved-logs.js';
+import type { Change, Edit } from '../policy/change.js';
+import type { Wait } from '../policy/policy.js';
+import type { Run } from '../run.js';
+import { look } from '../state/look.js';
+import type { Picture } from '../state/picture.js';
+import { answersOnAdminPort, lacksKeys, type Replica, serves } from '../state/replicas.js';
+import { measurementsOf } from './machines.js';
 
-/**
- * Retires each machine that fleet.toml no longer lists. The steps that need a person are collected, so that the person
- * changes the policy once for all machines.
- */
-export async function retireUnlisted(run: Run): Promise<void> {
-  const steps: Finding[] = [];
-  for (const machine of readMachines(run.fleet).filter((one) => !isInFleetFile(run.fleet, one)))
-    await retire(run, machine).catch((error: unknown) => {
-      if (!(error instanceof PersonMustAct)) throw error;
-      steps.push(...error.findings);
-    });
-  if (steps.length > 0) throw new PersonMustAct(...steps);
+interface Leaving {
+  readonly machine: Machine;
+  /** null for a machine that was not asked, such as one that --without names. */
+  readonly replica: Replica | null;
 }
 
 /**
- * Retires one machine: saves its audit log, removes its measurements from the policy, and moves its folder to retired/.
+ * Saves the audit logs of these machines, removes their measurements from the policy in one change, and moves their
+ * folders to retired/. Returns a wait for each machine whose log cannot be saved now, and which therefore stays.
+ * @throws PersonMustAct while that change waits
  */
-async function retire(run: Run, machine: Machine): Promise<void> {
+export async function retire(run: Run, picture: Picture, machines: readonly Machine[]): Promise<Wait[]> {
   const { fleet, say } = run;
-  const { name } = machine;
-  const picture = await demandTwoOtherReadyReplicas(run, name);
-  // This is null for a machine that was not asked, such as one that --without names.
-  const replica = picture.leaving.find((one) => one.name === name) ?? null;
-  await saveLastLog(run, machine, replica);
-  const measurements = unsharedMeasurements(fleet, picture, replica ?? machine);
-  if (measurements.length === 0)
-    say(`${name} has no measurement of its own that could be removed from the policy, so it serves until you stop it.`);
-  else {
-    const removal: Change = { code: 'REMOVE_KMS', subject: name, edits: [{ kind: 'remove-kms', name, measurements }] };
-    const replicasBehind = async (): Promise<string[]> =>
-      replica !== null && (await isStillAllowed(fleet, machine)) ? [name] : [];
-    await changePolicy(run, removal, replicasBehind);
-    // The log is saved again. The policy now refuses the machine, so it releases nothing more, and this copy is
-    // complete.
-    await saveLastLog(run, machine, replica);
-    // In a policy that they cannot read, the commands cannot make the removal, and a machine that does not serve cannot
-    // show whether somebody has made it. So the operator is told how.
-    if (replica?.state !== 'serving' && (await readPolicy(run)) === null) say(instructions(removal));
+  const waits: Wait[] = [];
+  const withSavedLogs = async (all: readonly Leaving[]): Promise<Leaving[]> => {
+    const saved: Leaving[] = [];
+    for (const one of all) {
+      const wait = await saveLastLog(run, one);
+      if (wait === null) saved.push(one);
+      else waits.push(wait);
+    }
+    return saved;
+  };
+  const leaving = await withSavedLogs(
+    machines.map((machine) => ({
+      machine,
+      replica: picture.leaving.find(({ name }) => name === machine.name) ?? null,
+    })),
+  );
+  const staying = readMachines(fleet).filter(({ name }) => !leaving.some(({ machine }) => machine.name === name));
+  const kept = new Set([...staying, ...picture.replicas].flatMap(measurementsOf));
+  const ownOf = ({ machine, replica }: Leaving): string[] =>
+    measurementsOf(replica ?? machine).filter((one) => !kept.has(one));
+  const [removed, sharing] = [
+    leaving.filter((one) => ownOf(one).length > 0),
+    leaving.filter((one) => ownOf(one).length === 0),
+  ];
+  const edits = removed.map((one): Edit => ({ kind: 'remove-kms', name: one.machine.name, measurements: ownOf(one) }));
+  const removal: Change = { code: 'REMOVE_KMS', subject: removed[0]?.machine.name ?? '', edits };
+  if (edits.length > 0) await changePolicy(run, removal, () => stillAllowed(fleet, removed));
+  // The policy now refuses these machines, so they release nothing more, and this copy of their logs is complete.
+  const refused = await withSavedLogs(removed);
+  // In a policy that they cannot read, the commands cannot make the removal, and a machine that does not serve cannot
+  // show whether somebody has made it. So the operator is told how.
+  if (refused.some(({ replica }) => replica?.state !== 'serving') && (await readPolicy(run)) === null)
+    say(instructions(removal));
+  for (const { machine } of refused) {
+    say(`Retiring ${machine.name}. Shut its machine down.`);
+    await retireMachine(fleet, machine);
   }
   // An entry that was renamed, or that led to another replica, shares its machine with an entry that stays.
-  const unlessShared =
-    measurements.length === 0 ? ', unless an entry of the fleet file still leads to that machine' : '';
-  say(`Retiring ${name}. Shut its machine down${unlessShared}.`);
-  await retireMachine(fleet, machine);
+  for (const { machine } of sharing) {
+    say(
+      `${machine.name} has no measurement of its own that could be removed from the policy, so it serves until you stop it.`,
+    );
+    say(
+      `Retiring ${machine.name}. Shut its machine down, unless an entry of the fleet file still leads to that machine.`,
+    );
+    await retireMachine(fleet, machine);
+  }
+  return waits;
 }
 
-/**
- * Waits until the fleet can do without the named machine, and returns the fleet's picture.
- * @throws Stopped unless two listed replicas are ready and hold every root, and no address leads to a wrong machine
- */
-async function demandTwoOtherReadyReplicas(run: Run, name: string): Promise<Picture> {
-  const isSafe = (picture: Picture): boolean =>
-    readyReplicasWithAllRoots(picture).length >= 2 && about(judge(picture), 'identity').length === 0;
-  const picture = await pollUntil(() => observe(run), isSafe);
-  if (isSafe(picture)) return picture;
-  const heading = `${name} is not retired until two other replicas are ready and hold every root:`;
-  throw new Stopped('REFUSED', obstaclesToRetiring(picture), heading);
-}
-
-function readyReplicasWithAllRoots(picture: Picture): Serving[] {
-  const newest = requiredRootEpoch(picture);
-  return picture.replicas.filter(serves).filter((one) => one.isReady && holdsRootEpoch(picture, one, newest));
-}
-
-/** The findings that explain why no machine may be retired now. */
-function obstaclesToRetiring(picture: Picture): Finding[] {
-  const findings = judge(picture);
-  const obstacles = about(findings, 'identity');
-  if (readyReplicasWithAllRoots(picture).length >= 2) return obstacles;
-  if (picture.replicas.length < 2)
-    obstacles.push(finding('TOO_FEW_REPLICAS', '', `Add replicas to ${picture.fleet.path}.`));
-  return [...obstacles, ...about(findings, 'reach', 'policy', 'roots', 'health')];
-}
-
-/**
- * Saves the audit log of a machine that is being retired, or records that it is not saved.
- * @param replica the machine's state; null if it was not asked
- * @throws PersonMustAct if the log cannot be saved now, but perhaps later
- */
-async function saveLastLog(run: Run, machine: Machine, replica: Replica | null): Promise<void> {
-  if (replica === null) return noteUnfetchedLog(machine);
-  // A machine that waits for keys has lost its disk. That is certain only if its computed measurement identifies it. An
-  // adopted machine has none, and may be serving at another address.
-  if (lacksKeys(replica) && !replica.isAdopted) return noteUnsavedLog(machine);
-  if (answersOnAdminPort(replica) && (await saveLogOf(run, replica)) !== null) return noteSavedLog(run.fleet, machine);
+/** Saves the audit log of a machine that is being retired, or records that it is not saved. */
+async function saveLastLog(run: Run, { machine, replica }: Leaving): Promise<Wait | null> {
   const { name } = machine;
-  throw new PersonMustAct(
-    finding('LOG_NOT_SAVED', name, [
+  if (replica === null) await noteUnfetchedLog(machine);
+  // A machine that waits for keys has lost its disk. That is certain only if its measurement identifies it. An adopted
+  // machine has none, and may be serving at another address. One that was never verified has never had keys.
+  else if ((lacksKeys(replica) && !replica.isAdopted) || replica.state === 'unverified') await noteUnsavedLog(machine);
+  else if (answersOnAdminPort(replica) && (await saveLogOf(run, replica)) !== null)
+    await noteSavedLog(run.fleet, machine);
+  else {
+    const text = [
       `This command failed to save the audit log of ${name}: ${serves(replica) ? 'it has no usable admin port, or does not serve its log there' : replica.why}.`,
       `To retire it all the same, keep its disk or a copy of its log, and repeat this command with --without ${name}.`,
-    ]),
-  );
-}
-
-/** The measurements of this machine that no other one has. Only those may leave the policy. */
-function unsharedMeasurements(fleet: FleetFile, { replicas }: Picture, machine: Machine): string[] {
-  const others = [...readMachines(fleet).filter(({ name }) => name !== machine.name), ...replicas];
-  const ofOthers = others.flatMap(measurementsOf);
-  return measurementsOf(machine).filter((one) => !ofOthers.includes(one));
+    ];
+    return { ...finding('LOG_NOT_SAVED', name, text), who: 'you' };
+  }
+  return null;
 }
 
 /**
- * True if the policy in force still allows this machine, as far as its admin port shows. A KMS that the policy refuses
- * reports the states of its roots as 'unknown'.
+ * Names the machines that the policy in force still allows, as far as their admin ports show. A KMS that the policy
+ * refuses reports the states of its roots as 'unknown'.
  */
-async function isStillAllowed(fleet: FleetFile, machine: Machine): Promise<boolean> {
-  const replica = await look(fleet, machine);
-  return answersOnAdminPort(replica) && replica.port.roots[0]?.state !== 'unknown';
+async function stillAllowed(fleet: FleetFile, leaving: readonly Leaving[]): Promise<string[]> {
+  const asked = leaving.filter(({ replica }) => replica !== null).map(({ machine }) => look(fleet, machine));
+  const replicas = (await Promise.all(asked)).filter(answersOnAdminPort);
+  return replicas.filter(({ port }) => port.roots[0]?.state !== 'unknown').map(({ name }) => name);
 }

@@ -1,5 +1,6 @@
 // Finds the calls that a contract still needs for some edits, with the planners of `dstack chain`.
 import type { Hex } from '../../../kms/policy/chain/abi.js';
+import { accountOf } from '../../chain/accounts.js';
 import { addEntries } from '../../chain/add-entries.js';
 import { listAllowed } from '../../chain/allowed-entries.js';
 import { cancelAdditions, cancelRoot } from '../../chain/cancellations.js';
@@ -10,6 +11,8 @@ import { activateNewRoot, activateRoot, registerRoots, withdrawRoot } from '../.
 import { kmsRows, type Rows } from '../../chain/rows.js';
 import type { FleetFile } from '../../shared/fleet-file/fleet-file.js';
 import { refused } from '../run.js';
+import { findOrCreate, planRemoval, planVersion } from './chain-apps.js';
+import { planRaise } from './chain-owner.js';
 import { activates, type Edit, type EditOf, inWords, isRevocation } from './change.js';
 
 export interface Due {
@@ -46,7 +49,7 @@ export async function dueOf(plan: Plan, fleet: FleetFile, edits: readonly Edit[]
     // A new KMS goes into a pending root epoch too. Machines may share an image or a device, which is added once.
     for (const step of plan.steps)
       if (step.unasked === undefined || (step.unasked.mayBeNew && step.apartAfter === undefined))
-        steps.set(step.call.data, step);
+        steps.set(`${step.to}${step.call.data.slice(2)}`, step);
   }
   // No removal may come later than an activation.
   const batchOf = ({ apartAfter }: Step): Hex | undefined => (activates(dueEdits) ? undefined : apartAfter);
@@ -66,6 +69,21 @@ async function planEdit(plan: Plan, rows: Rows, fleet: FleetFile, edit: Edit, al
       const [osImage, kmsDevice] = [prefixed([edit.osImage]), prefixed([edit.device])];
       return addEntries(plan, rows, { osImage, mrAggregated: prefixed(edit.measurements), kmsDevice });
     }
+    case 'allow-device':
+      return addEntries(plan, rows, { kmsDevice: prefixed([edit.device]) });
+    case 'create-app':
+      return void (await findOrCreate(plan, rows, fleet, edit.name));
+    case 'allow-version':
+      return planVersion(plan, rows, fleet, edit, isNew(edit.rootEpoch));
+    case 'remove-version':
+    case 'remove-other-versions':
+      return planRemoval(plan, fleet, edit);
+    case 'accept-ownership':
+      if ((await accountOf(plan.view.head, rows.contract, 'pendingOwner')) !== null)
+        plan.add('owner', rows.contract, 'acceptOwnership()');
+      return;
+    case 'raise-delay':
+      return planRaise(plan, fleet, edit.seconds);
     case 'remove-kms':
       return revoke(plan, rows, prefixed(edit.measurements));
     case 'remove-other-kmss': {

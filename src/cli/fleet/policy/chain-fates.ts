@@ -1,7 +1,7 @@
 // Finds out what has become of the changes that were proposed to a chain.
-import { type Hex, ZERO_HASH } from '../../../kms/policy/chain/abi.js';
+import { ZERO_HASH } from '../../../kms/policy/chain/abi.js';
 import { CommandError } from '../../../lib/errors/command-error.js';
-import { accountOf } from '../../chain/accounts.js';
+import { isStillAsked } from '../apps/requests.js';
 import { Plan } from '../../chain/plan.js';
 import { idOf, type Proposal, stateOf } from '../../chain/timelock.js';
 import type { FleetFile } from '../../shared/fleet-file/fleet-file.js';
@@ -10,6 +10,7 @@ import type { ChangeRecord } from '../folder/changes.js';
 import { readMachines } from '../folder/machines.js';
 import { measurementsOf } from '../machines/machines.js';
 import { dueOf } from './chain-calls.js';
+import { ownerOf } from './chain-owner.js';
 import type { Edit } from './change.js';
 import type { Fate } from './policy.js';
 
@@ -19,8 +20,6 @@ export const isOpen = ({ fate }: ChangeRecord): boolean =>
 export function proposalOf({ calls, salt }: ChangeRecord): Proposal {
   return { calls: calls.map((call) => ({ ...call, value: 0n })), predecessor: ZERO_HASH, salt, isBatch: true };
 }
-
-export const ownerOf = ({ view }: Plan): Promise<Hex | null> => accountOf(view.head, view.config.kmsContract, 'owner');
 
 /**
  * The fate of a change now.
@@ -36,7 +35,7 @@ export async function fateOf(
   const fate = await (record.form === 'operation' ? fateOfOperation(plan, record) : fateOfCalls(plan, fleet, record));
   if (fate !== 'unsent' && fate !== 'scheduled') return fate;
   const isRight = record.edits.every((edit) => isStillWanted(fleet, edit, asked));
-  return isRight && record.owner === (await ownerOf(plan)) ? fate : 'withdrawn';
+  return isRight && record.owner === (await ownerOf(plan, fleet)) ? fate : 'withdrawn';
 }
 
 /** A timelock forgets a cancelled operation, so only its events or an earlier sighting tell it from an unsent one. */
@@ -75,8 +74,9 @@ async function fateOfCalls(plan: Plan, fleet: FleetFile, record: ChangeRecord): 
   return (await isNeededBy(final).catch(unlessRefused)) === false ? 'done' : 'executed';
 }
 
-/** False for a machine that is gone or is being removed, and for a root that the folder has given up after a leak. */
+/** False for a machine that is gone or is being removed, a version that is taken back, and a root that is given up. */
 function isStillWanted(fleet: FleetFile, edit: Edit, asked: readonly Edit[]): boolean {
+  if (edit.kind === 'allow-version') return isStillAsked(fleet, edit);
   if ('root' in edit) return trustedRoots(fleet)[edit.epoch]?.k256_pubkey === edit.root.k256Pubkey;
   if (edit.kind !== 'allow-kms' && edit.kind !== 'carry-over') return true;
   const removed = asked.flatMap((one) => (one.kind === 'remove-kms' ? one.measurements : []));

@@ -1,4 +1,4 @@
-// What `dstack fleet status` finds in a contract. A store is part of the picture, and the judge reads it there.
+// The findings of `dstack fleet status` in a contract. A store is part of the picture, and the judge reads it there.
 import { CommandError } from '../../../lib/errors/command-error.js';
 import { type Finding, finding, POLICY } from '../finding.js';
 import { unknownKmsFinding } from '../judge/policy.js';
@@ -10,18 +10,23 @@ import { readPolicy } from './change-policy.js';
 import { hasDecision, inWords } from './change.js';
 import { measurementsIn, type PolicyView } from './policy.js';
 
-export async function chainFindings(run: Run, picture: Picture): Promise<Finding[]> {
-  if (!isOnChain(run.fleet)) return [];
+/** Also returns the whole view of the policy, which is null if that was not read. */
+export async function chainFindings(
+  run: Run,
+  picture: Picture,
+): Promise<{ view: PolicyView | null; findings: Finding[] }> {
+  if (!isOnChain(run.fleet)) return { view: picture.store && (await readPolicy(run)), findings: [] };
   const unchecked = (why: string): Finding =>
     finding('POLICY_NOT_CHECKED', POLICY, `It is not known which KMSs the contract allows, since ${why}.`);
   try {
     const view = await readPolicy(run, true);
-    if (view === null) return [unchecked('it has rules of its own')];
+    if (view === null) return { view, findings: [unchecked('it has rules of its own')] };
     const gaps = view.isComplete ? [] : [unchecked('its events were not searched completely')];
-    return [...kmsFindings(picture, view), ...changeFindings(view), ...gaps];
+    const doubts = view.doubts.map((text) => finding('WARNING', POLICY, text));
+    return { view, findings: [...kmsFindings(picture, view), ...changeFindings(view), ...doubts, ...gaps] };
   } catch (error) {
     if (!(error instanceof CommandError) || error.code !== 'UNAVAILABLE') throw error;
-    return [unchecked(`the chain was not read: ${error.message}`)];
+    return { view: null, findings: [unchecked(`the chain was not read: ${error.message}`)] };
   }
 }
 

@@ -11,7 +11,7 @@ import { callOnboard } from '../../kms/onboard-client.js';
 import { readMachines } from '../folder/machines.js';
 import { lookAt } from '../state/look.js';
 import { saveLogOf } from '../logs/saved-logs.js';
-import { measurementsOf } from '../machines/machines.js';
+import { deviceOf, measurementsOf } from '../machines/machines.js';
 import { type Administered, answersOnAdminPort, isInFleetFile, onboardUrl, serves } from '../state/replicas.js';
 import type { Run } from '../run.js';
 import { deviceAndImageOf } from '../state/device-and-image.js';
@@ -43,7 +43,7 @@ async function entriesInUse(run: Run): Promise<Record<'osImage' | 'mrAggregated'
   const images = new Set<unknown>(machines.map(({ osImage }) => osImage));
   for (const replica of [...replicas, ...leaving].filter(answersOnAdminPort))
     for (const image of await imagesInLogOf(run, replica)) images.add(image);
-  const devices: unknown[] = run.fleet.replicas.map(({ shape }) => shape.device);
+  const devices: unknown[] = machines.map((machine) => deviceOf(run.fleet, machine));
   for (const evidence of replicas.filter(serves).flatMap((one) => one.evidence ?? [])) {
     const { device, osImage } = await deviceAndImageOf(run.fleet, evidence);
     devices.push(device);

@@ -1,31 +1,36 @@
 // Proposes a change to a chain. Its record is saved before its file, so that a killed command proposes nothing twice.
 import { isDeepStrictEqual } from 'node:util';
 import { contractFunction, ZERO_HASH } from '../../../kms/policy/chain/abi.js';
-import { argumentsOf, entryChangeIn, REGISTER_ROOT } from '../../chain/known-calls.js';
+import { ACTIVATE_ROOT, argumentsOf, entryChangeIn, REGISTER_ROOT, WITHDRAW_ROOT } from '../../chain/known-calls.js';
 import { nextOperation, vetoOf } from '../../chain/operations.js';
 import type { Plan, Step } from '../../chain/plan.js';
 import { kmsRows } from '../../chain/rows.js';
-import { CANCEL, idOf } from '../../chain/timelock.js';
-import { finding, Stopped, stoppedAt } from '../finding.js';
+import { CANCEL } from '../../chain/timelock.js';
+import { type Stopped, stoppedAt } from '../finding.js';
 import { type ChangeRecord, readChanges, removeChangeFiles, saveChanges } from '../folder/changes.js';
 import { refused, type Run } from '../run.js';
-import { allowedKmss, type Due, dueOf } from './chain-calls.js';
-import { fateOf, isOpen, ownerOf, proposalOf } from './chain-fates.js';
+import { type Due, dueOf } from './chain-calls.js';
+import { fateOf, isOpen } from './chain-fates.js';
+import { findOrCreate } from './chain-apps.js';
+import { ownerOf } from './chain-owner.js';
 import { headingOf, joined, offer, type Sendable, waitFor } from './chain-waits.js';
-import { activates, type Change, type Edit, hasDecision, inWords, isRevocation } from './change.js';
-import { demandKmssKnown } from './known-kmss.js';
-import type { Fate, Wait } from './policy.js';
+import { activates, type Change, type Edit, hasDecision, inWords, isRevocation, removesVersions } from './change.js';
+import {
+  demandCompleteSearch,
+  demandEmptyTimelock,
+  demandSafeActivation,
+  demandSingleRegistration,
+  type Proposing,
+  recordsAbout,
+} from './chain-guards.js';
+import type { Fate, Progress } from './policy.js';
 
-interface Proposing {
-  readonly run: Run;
-  readonly plan: Plan;
-  readonly change: Change;
-}
+const INDEPENDENT = new Set<Edit['kind']>(['allow-kms', 'remove-kms', 'allow-device', 'create-app', 'allow-version']);
 
 /** A change that waits, and its calls unless a timelock has them already. */
 type Open = readonly [record: ChangeRecord, calls: readonly Sendable[]];
 
-export async function proposeOnChain(run: Run, plan: Plan, change: Change): Promise<Wait | null> {
+export async function proposeOnChain(run: Run, plan: Plan, change: Change): Promise<Progress> {
   const { fleet } = run;
   const proposing = { run, plan, change };
   for (const record of readChanges(fleet)) await setFate(run, record, await fateOf(plan, fleet, record, change.edits));
@@ -36,15 +41,28 @@ export async function proposeOnChain(run: Run, plan: Plan, change: Change): Prom
   if (open.length === 0 || !activates(due.edits)) open.push(...(await changesFor(proposing, due)));
   for (const [record, calls] of open) {
     await demandSingleRegistration(proposing, record);
+    await demandEmptyTimelock(proposing, record);
     await offer(plan, fleet, record, calls);
   }
   const notFinal = recordsAbout(proposing).filter(({ fate }) => fate === 'executed');
   const waiting = [...notFinal, ...open.map(([record]) => record)];
-  return joined(await Promise.all(waiting.map((record) => waitFor(plan, fleet, record))));
+  const wait = joined(await Promise.all(waiting.map((record) => waitFor(plan, fleet, record))));
+  if (wait === null && change.edits.some(({ kind }) => kind === 'remove-other-versions'))
+    await demandCompleteSearch(proposing, 'the known versions are revoked, but the contracts may allow others:');
+  const pending = [...due.edits, ...waiting.flatMap(({ edits }) => edits)];
+  const done = change.edits.filter((edit) => !hasDecision(pending, edit));
+  return { wait, done, created: await idsOfCreated(proposing, done) };
 }
 
-const recordsAbout = ({ run, change }: Proposing): ChangeRecord[] =>
-  readChanges(run.fleet).filter(({ edits }) => change.edits.some((edit) => hasDecision(edits, edit)));
+/** An id counts once its block is final, since it may change until then. */
+async function idsOfCreated({ run, plan }: Proposing, done: readonly Edit[]): Promise<Map<string, string>> {
+  const ids = new Map<string, string>();
+  for (const edit of done) {
+    const id = edit.kind === 'create-app' && (await findOrCreate(plan, await kmsRows(plan), run.fleet, edit.name));
+    if (id && (await plan.view.confirmed.hasCode(id))) ids.set(edit.name, id.slice(2));
+  }
+  return ids;
+}
 
 const callsOf = (calls: readonly Sendable[]): ChangeRecord['calls'] =>
   calls.map(({ to, call }) => ({ to, data: call.data }));
@@ -56,24 +74,6 @@ async function setFate({ fleet, say }: Run, record: ChangeRecord, fate: Fate): P
   await saveChanges(fleet, [{ ...record, fate }]);
   if (fate === 'withdrawn')
     say(`${headingOf(record)} It is withdrawn. Tell the signers not to send it, and to cancel it if it is scheduled.`);
-}
-
-/** An activation cannot be undone, so it needs to know every KMS that is allowed or waits. */
-async function demandSafeActivation(proposing: Proposing): Promise<void> {
-  const { run, plan, change } = proposing;
-  // A file that was written before must not outlive a check that fails now.
-  for (const { number } of recordsAbout(proposing)) await removeChangeFiles(run.fleet, number);
-  const { kmss, isComplete } = await allowedKmss(plan, await kmsRows(plan));
-  const allowed = kmss.map(({ measurement }) => measurement);
-  for (const edit of change.edits) if (edit.kind === 'activate-root') demandKmssKnown(run.fleet, edit, allowed);
-  if (isComplete) return;
-  const text = [
-    'nothing is activated, since the contract may allow KMSs, or its timelock may hold operations, that were not seen:',
-    ...(await plan.gaps()),
-    ...plan.newer,
-    'Repeat this command. If the search fails again, see "Searches for events" in docs/guides/on-chain-policy.md.',
-  ];
-  throw new Stopped('UNAVAILABLE', [finding('POLICY_NOT_CHECKED', change.subject, text)]);
 }
 
 /** Cancellations are a change of their own, so that a revocation does not revert with one that comes too late. */
@@ -100,8 +100,11 @@ async function changesFor(proposing: Proposing, due: Due): Promise<Open[]> {
     else open.push([record, calls]);
   }
   const isFresh = (edit: Edit): boolean => !open.some(([{ edits }]) => hasDecision(edits, edit));
-  // Only a further KMS needs nothing of a change that is open. Any other edit waits until that has run.
-  const fresh = change.edits.filter((edit) => isFresh(edit) && (open.length === 0 || edit.kind === 'allow-kms'));
+  // An edit that may need a change which is open waits until that has run.
+  const isBound = due.edits.some(({ kind }) => ['activate-root', 'accept-ownership', 'raise-delay'].includes(kind));
+  const mayGo = (edit: Edit): boolean =>
+    open.length === 0 || (!isBound && (INDEPENDENT.has(edit.kind) || removesVersions(edit)));
+  const fresh = change.edits.filter((edit) => isFresh(edit) && mayGo(edit));
   return [...open, ...(await newChanges(proposing, await dueOf(plan, run.fleet, fresh)))];
 }
 
@@ -125,13 +128,16 @@ async function callsIfStillRight(
 async function newChanges(proposing: Proposing, { edits, batches }: Due): Promise<Open[]> {
   const { run, plan } = proposing;
   const earlier = recordsAbout(proposing).filter(({ form }) => form !== 'cancellation');
-  for (const edit of edits) demandNoVeto(run, earlier, edit);
+  // The owner's edits come with others, and stand or fall with those.
+  const asked = edits.filter(({ kind }) => kind !== 'accept-ownership' && kind !== 'raise-delay');
+  for (const edit of asked.length > 0 ? asked : edits) demandNoVeto(run, earlier, edit);
   const open: Open[] = [];
   for (const [index, steps] of batches.entries()) {
     // A further batch only removes KMSs from a pending root epoch.
     const record = await newRecord(proposing, index, 'direct', index === 0 ? edits : edits.filter(isRevocation), steps);
     const timelock = await plan.timelocks.at(record.owner);
-    if (timelock === null) open.push([record, steps]);
+    // Anybody may create an application, so that alone needs no delay.
+    if (timelock === null || steps.every(({ by }) => by === 'anybody')) open.push([record, steps]);
     else {
       const { proposal, readyAt } = await nextOperation(plan, timelock, steps, ZERO_HASH);
       // Another copy of the folder may have proposed the same, and this one knows nothing of its fate.
@@ -147,16 +153,17 @@ async function newChanges(proposing: Proposing, { edits, batches }: Due): Promis
   return open;
 }
 
-/** False for a removal, and for an OS image or a device, which other machines share. */
-function isDecisive({ call }: Step): boolean {
-  const change = entryChangeIn(call.data);
-  return change === null || (change.adds && change.list.option === 'mrAggregated');
+/** False for a removal, and for what other machines and versions share, such as an OS image, a device or the delay. */
+function isDecisive({ call: { data } }: Step): boolean {
+  const change = entryChangeIn(data);
+  if (change !== null) return change.adds && ['mrAggregated', 'composeHash'].includes(change.list.option);
+  return [REGISTER_ROOT, ACTIVATE_ROOT, WITHDRAW_ROOT].some((signature) => argumentsOf(signature, data) !== null);
 }
 
 /** Stops at an edit that the signers have cancelled, or that somebody has taken back after it had run. */
 function demandNoVeto({ again = [] }: Run, earlier: readonly ChangeRecord[], edit: Edit): void {
   const last = earlier.findLast(({ edits }) => hasDecision(edits, edit));
-  if (last === undefined || again.includes(last.number)) return;
+  if (last === undefined || again.includes(last.number) || ('after' in edit && last.number <= edit.after)) return;
   const hasRun = last.fate === 'done' || last.fate === 'executed';
   const isUndone = hasRun && !isRevocation(edit) && last.edits.some((one) => isDeepStrictEqual(one, edit));
   if (last.fate === 'cancelled' || isUndone) throw vetoOn(last);
@@ -175,22 +182,9 @@ async function newRecord(
   edits: readonly Edit[],
   calls: readonly Sendable[],
 ): Promise<ChangeRecord> {
-  const owner = await ownerOf(plan);
+  const owner = await ownerOf(plan, run.fleet);
   if (owner === null) throw refused(`the contract has no owner, so nobody can ${inWords(edits)}`);
   const number = (readChanges(run.fleet).at(-1)?.number ?? 0) + 1 + index;
   const block = plan.view.head.header.number;
   return { number, code, subject, edits, form, owner, calls: callsOf(calls), salt: ZERO_HASH, block, fate: 'unsent' };
-}
-
-/** A registration names no epoch, so the same root would take a second one if two operations registered it. */
-async function demandSingleRegistration({ run, plan }: Proposing, record: ChangeRecord): Promise<void> {
-  const registers = ({ data }: ChangeRecord['calls'][number]): boolean => argumentsOf(REGISTER_ROOT, data) !== null;
-  if (record.form !== 'operation' || !record.calls.some(registers)) return;
-  const waiting = (await plan.timelocks.at(record.owner))?.waiting ?? [];
-  const other = waiting.find(({ id, calls }) => id !== idOf(proposalOf(record)) && calls.some(registers));
-  if (other === undefined) return;
-  await removeChangeFiles(run.fleet, record.number);
-  throw refused(
-    `operation ${other.id} is waiting in the timelock, and registers a root too. Have the signers execute or cancel it, and repeat this command`,
-  );
 }

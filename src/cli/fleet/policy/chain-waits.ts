@@ -12,7 +12,7 @@ import { shellWord } from '../../shell-word.js';
 import { finding } from '../finding.js';
 import { changeFile, type ChangeRecord, hasChangeFile, saveChangeFiles } from '../folder/changes.js';
 import { proposalOf } from './chain-fates.js';
-import { activates, inWords } from './change.js';
+import { activates, durationInWords, inWords } from './change.js';
 import type { Wait } from './policy.js';
 
 export interface Sendable {
@@ -92,7 +92,8 @@ export async function waitFor(plan: Plan, fleet: FleetFile, record: ChangeRecord
     ? `one runs \`sh ${shellWord(script)}\` with the options of \`cast send\` for the endpoint and the wallet`
     : `one imports ${file} into the Safe's Transaction Builder`;
   const delay = record.form === 'operation' ? ((await plan.timelocks.at(record.owner))?.delay ?? 0n) : 0n;
-  const effect = fate === 'unsent' && delay > 0n ? `starts the delay of ${delay} s` : 'makes the change';
+  const effect =
+    fate === 'unsent' && delay > 0n ? `starts the delay of ${durationInWords(Number(delay))}` : 'makes the change';
   const check = `dstack chain check --explain ${shellWord(file)} --config ${shellWord(fleet.path)}`;
   return wait('signers', `Waiting for the signers: ${sending}, which ${effect}.\nEach first reads \`${check}\`.`);
 }

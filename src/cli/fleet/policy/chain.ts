@@ -13,13 +13,15 @@ import { finding } from '../finding.js';
 import { readChanges } from '../folder/changes.js';
 import { readMachines } from '../folder/machines.js';
 import { measurementsOf } from '../machines/machines.js';
-import type { Run } from '../run.js';
+import { refused, type Run } from '../run.js';
+import { readApplications } from './chain-apps.js';
+import { askAboutOwner, doubtsAboutOwner, withOwnersEdits } from './chain-owner.js';
 import { allowedKmss } from './chain-calls.js';
 import { fateOf, isOpen } from './chain-fates.js';
 import { proposeOnChain } from './chain-proposal.js';
 import { waitFor } from './chain-waits.js';
 import { type Change, type Edit, inWords } from './change.js';
-import type { AllowedKms, Policy, PolicyView, ProposedChange, Wait } from './policy.js';
+import type { AllowedKms, Policy, PolicyView, Progress, ProposedChange, Wait } from './policy.js';
 
 const [, MEASUREMENTS] = LISTS;
 
@@ -28,13 +30,24 @@ export function chainPolicy(run: Run, config: ChainConfig): Policy {
     read: (whole) => withPlan(config, async (plan) => ((await hasLists(plan)) ? read(plan, run.fleet, whole) : null)),
     propose: (change) =>
       withPlan(config, async (plan) => {
-        if (!(await hasLists(plan))) return null;
+        if (!(await hasLists(plan))) return withOwnRules(change);
         const wait = await waitForOperator(plan, run.fleet, change);
-        // An application has a contract of its own.
+        if (wait !== null) return { wait, done: [], created: new Map() };
+        // The operator chooses the versions of a new app epoch, and proposes it with `dstack chain`.
         const edits = change.edits.filter(({ kind }) => kind !== 'set-app-epoch');
-        return wait ?? proposeOnChain(run, plan, { ...change, edits });
+        return proposeOnChain(run, plan, {
+          ...change,
+          edits: await withOwnersEdits(plan, run.fleet, { ...change, edits }),
+        });
       }),
   };
+}
+
+/** The operator makes the edits of machines and roots in such a contract, and the replicas show whether they are in force. */
+function withOwnRules({ edits }: Change): Progress {
+  if (edits.some((edit) => edit.kind === 'create-app' || 'after' in edit))
+    throw refused(`the contract has rules of its own, so this command cannot ${inWords(edits)}`);
+  return { wait: null, done: edits, created: new Map() };
 }
 
 function lists({ view }: Plan, measurement: string, row: bigint): Promise<boolean | null> {
@@ -51,11 +64,15 @@ async function read(plan: Plan, fleet: FleetFile, whole: boolean): Promise<Polic
   const keys = (await publishedRoots(plan)).map(({ k256 }) => k256.slice(2));
   const found = whole ? await allowedKmss(plan, rows) : { kmss: [], isComplete: false };
   const kmss = [...found.kmss, ...(await knownKmss(plan, rows, fleet))];
+  const apps = whole ? await readApplications(plan, fleet) : { versions: new Map(), doubts: [] };
   return {
     roots: { current: Number(rows.current), keys },
     kmss: [...new Map(kmss.map((one) => [one.measurement, one])).values()],
     changes: whole ? await changesOf(plan, fleet) : [],
-    isComplete: found.isComplete,
+    versions: apps.versions,
+    hasApplications: false,
+    doubts: whole ? [...(await doubtsAboutOwner(plan, fleet)), ...apps.doubts] : [],
+    isComplete: found.isComplete && (await plan.gaps()).length === 0,
     canStay: false,
   };
 }
@@ -80,8 +97,9 @@ async function changesOf(plan: Plan, fleet: FleetFile): Promise<ProposedChange[]
 }
 
 /** Asks for the values that a change needs, and that only the operator can know. */
-async function waitForOperator(plan: Plan, fleet: FleetFile, { code, subject, edits }: Change): Promise<Wait | null> {
-  const lines: string[] = [];
+async function waitForOperator(plan: Plan, fleet: FleetFile, change: Change): Promise<Wait | null> {
+  const { code, subject, edits } = change;
+  const lines = await askAboutOwner(plan, fleet, change);
   for (const edit of edits) lines.push(...(await questionsAbout(plan, fleet, edit)));
   return lines.length === 0 ? null : { ...finding(code, subject, lines), who: 'you' };
 }

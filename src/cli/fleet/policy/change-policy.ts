@@ -1,13 +1,15 @@
 // Reads and changes the policy of a fleet, whichever kind it has, and waits until the replicas follow a change.
 import { hasDatabase } from '../../shared/fleet-file/fleet-file.js';
 import { type Finding, finding, PersonMustAct } from '../finding.js';
+import { recordAppEdits } from '../apps/requests.js';
+import { markListed, readMachines } from '../folder/machines.js';
 import { mergeAdvice, servingAdvice } from '../judge/policy-in-force.js';
 import { pollUntil, type Run } from '../run.js';
 import { demandPolicyInForce } from '../state/demand.js';
 import { instructions } from './by-hand.js';
 import { chainPolicy } from './chain.js';
 import { type Change, inWords, withValues } from './change.js';
-import type { Policy, PolicyView } from './policy.js';
+import type { Policy, PolicyView, Wait } from './policy.js';
 import { storePolicy } from './store.js';
 
 /** null under a third party's policy service, which the commands can neither read nor change. */
@@ -22,13 +24,30 @@ export async function readPolicy(run: Run, whole = false): Promise<PolicyView | 
   return (await policyFor(run)?.read(whole)) ?? null;
 }
 
+/** Takes the next step towards a change, and records the edits that the policy has. Returns null once it has all. */
+export async function proposeChange(run: Run, change: Change): Promise<Wait | null> {
+  const { fleet } = run;
+  const { wait, done, created } = (await policyFor(run)?.propose(change)) ?? {
+    wait: null,
+    done: change.edits,
+    created: new Map(),
+  };
+  for (const edit of done) {
+    if (edit.kind !== 'allow-kms' && edit.kind !== 'allow-device') continue;
+    const machine = readMachines(fleet).find(({ name }) => name === edit.name);
+    if (machine !== undefined) await markListed(machine, edit.device);
+  }
+  await recordAppEdits(fleet, done, created);
+  return wait;
+}
+
 /**
  * Proposes a change, and returns once the policy has it.
  * @param behind names the replicas that do not follow the change yet, to wait for those too
  * @throws PersonMustAct while the change waits, or a replica does not follow it
  */
 export async function changePolicy(run: Run, change: Change, behind?: () => Promise<readonly string[]>): Promise<void> {
-  const wait = (await policyFor(run)?.propose(change)) ?? null;
+  const wait = await proposeChange(run, change);
   if (wait !== null) throw new PersonMustAct(wait);
   const names = behind === undefined ? [] : await pollUntil(behind, (found) => found.length === 0);
   if (names.length === 0) return;

@@ -8,6 +8,9 @@ const hexText = z.string().regex(/^[0-9a-f]*$/);
 const hashes = z.array(hexText).readonly();
 const epoch = z.int().min(0);
 const rootKeys = z.object({ caPubkey: hexText, k256Pubkey: hexText });
+/** `after` is the number of the last change before the request. No cancellation up to that one counts against it. */
+const ofApp = { name: z.string(), appId: hexText, after: z.int() };
+const ofVersion = { ...ofApp, number: z.int(), composeHash: hexText };
 
 export const editSchema = z.discriminatedUnion('kind', [
   z.object({
@@ -20,14 +23,22 @@ export const editSchema = z.discriminatedUnion('kind', [
     /** For a fleet's first machine, the platforms of its replicas. A new store allows KMSs only there. */
     firstPlatforms: z.array(z.enum(PLATFORMS)).readonly().nullable(),
   }),
+  z.object({ kind: z.literal('allow-device'), name: z.string(), device: hexText }),
   z.object({ kind: z.literal('remove-kms'), name: z.string(), measurements: hashes }),
   /** `known` has those that must go even where no search of a contract's events finds them. */
   z.object({ kind: z.literal('remove-other-kmss'), kept: hashes, known: hashes }),
   z.object({ kind: z.literal('register-root'), epoch, root: rootKeys }),
   /** Fills a contract's lists for this root epoch. A store has one set of lists for all. */
   z.object({ kind: z.literal('carry-over'), epoch, osImages: hashes, measurements: hashes, devices: hashes }),
-  /** It is refused if the policy allows a KMS that `known` lacks. That is null if the change removes all others. */
-  z.object({ kind: z.literal('activate-root'), epoch, root: rootKeys, known: hashes.nullable() }),
+  z.object({
+    kind: z.literal('activate-root'),
+    epoch,
+    root: rootKeys,
+    /** It is refused if the policy allows a KMS that this lacks. It is null if the change removes all others. */
+    known: hashes.nullable(),
+    /** After a leak, it is refused if a contract has an application with a version, and this lacks its id. */
+    knownApps: hashes.optional(),
+  }),
   z.object({ kind: z.literal('withdraw-root'), epoch }),
   /** Keeps every application on the current root, apart from those with these ids. */
   z.object({ kind: z.literal('stay-all'), except: hashes }),
@@ -36,6 +47,22 @@ export const editSchema = z.discriminatedUnion('kind', [
   z.object({ kind: z.literal('set-app-epoch'), appId: hexText, epoch }),
   z.object({ kind: z.literal('mark-app-leak'), appId: hexText, epoch, served: z.array(z.string()).readonly() }),
   z.object({ kind: z.literal('revoke-versions'), versions: z.array(z.string()).readonly() }),
+  z.object({ kind: z.literal('create-app'), name: z.string() }),
+  /** The first version also confines its application to these platforms. */
+  z.object({
+    kind: z.literal('allow-version'),
+    ...ofVersion,
+    rootEpoch: epoch,
+    osImages: hashes,
+    platforms: z.array(z.enum(PLATFORMS)).readonly(),
+    gcpProjects: z.array(z.string()).readonly().nullable(),
+  }),
+  z.object({ kind: z.literal('remove-version'), ...ofVersion }),
+  /** `known` has those that must go even where no search of a contract's events finds them. */
+  z.object({ kind: z.literal('remove-other-versions'), ...ofApp, kept: hashes, known: hashes }),
+  /** A chain adds these two by itself, from the table `[timelock]`. */
+  z.object({ kind: z.literal('accept-ownership') }),
+  z.object({ kind: z.literal('raise-delay'), seconds: z.int() }),
 ]);
 
 export type Edit = z.infer<typeof editSchema>;
@@ -50,7 +77,7 @@ export interface Change {
 
 const keysOf = (root: Root): z.infer<typeof rootKeys> => ({ caPubkey: root.ca_pubkey, k256Pubkey: root.k256_pubkey });
 
-export function activation(rootEpoch: number, root: Root, known: readonly string[] | null): Edit {
+export function activation(rootEpoch: number, root: Root, known: readonly string[] | null): EditOf<'activate-root'> {
   return { kind: 'activate-root', epoch: rootEpoch, root: keysOf(root), known };
 }
 
@@ -81,6 +108,8 @@ function editInWords(edit: Edit): string {
   switch (edit.kind) {
     case 'allow-kms':
       return `allow the KMS ${edit.name}`;
+    case 'allow-device':
+      return `allow the present host of ${edit.name}`;
     case 'remove-kms':
       return `remove the KMS ${edit.name}`;
     case 'remove-other-kmss':
@@ -103,11 +132,29 @@ function editInWords(edit: Edit): string {
       return `record the leak, block every version so far, and set the app epoch of ${edit.appId} to ${edit.epoch}`;
     case 'revoke-versions':
       return 'revoke every version that had the leaked keys';
+    case 'create-app':
+      return `create ${edit.name}`;
+    case 'allow-version':
+      return `allow ${edit.name}@${edit.number} on ${edit.platforms.join(', ')}`;
+    case 'remove-version':
+      return `revoke ${edit.name}@${edit.number}`;
+    case 'remove-other-versions':
+      return `revoke every ${edit.kept.length > 0 ? 'earlier ' : ''}version of ${edit.name}`;
+    case 'accept-ownership':
+      return 'accept the ownership';
+    case 'raise-delay':
+      return `raise the delay to ${durationInWords(edit.seconds)}`;
   }
 }
 
-export const isRevocation = ({ kind }: Edit): boolean =>
-  kind === 'remove-kms' || kind === 'remove-other-kmss' || kind === 'withdraw-root' || kind === 'revoke-versions';
+export const durationInWords = (seconds: number): string =>
+  seconds > 0 && seconds % 3600 === 0 ? `${seconds / 3600} h` : `${seconds} s`;
+
+export const removesVersions = ({ kind }: Edit): boolean =>
+  kind === 'remove-version' || kind === 'remove-other-versions';
+
+export const isRevocation = (edit: Edit): boolean =>
+  removesVersions(edit) || ['remove-kms', 'remove-other-kmss', 'withdraw-root', 'revoke-versions'].includes(edit.kind);
 
 export const activates = (edits: readonly Edit[]): boolean => edits.some(({ kind }) => kind === 'activate-root');
 
@@ -118,6 +165,10 @@ export function hasDecision(edits: readonly Edit[], edit: Edit): boolean {
 
 function decisionOf(edit: Edit): string {
   if (edit.kind === 'remove-other-kmss') return JSON.stringify([edit.kind, edit.kept.toSorted()]);
+  if (edit.kind === 'remove-other-versions') return JSON.stringify([edit.kind, edit.appId, edit.kept.toSorted()]);
+  if ('composeHash' in edit) return JSON.stringify([edit.kind, edit.appId, edit.composeHash]);
+  if (edit.kind === 'allow-device' || edit.kind === 'create-app' || edit.kind === 'raise-delay')
+    return JSON.stringify(edit);
   const keys = 'root' in edit ? edit.root.k256Pubkey : 'measurements' in edit ? edit.measurements.toSorted() : null;
   return JSON.stringify([edit.kind, 'epoch' in edit ? edit.epoch : null, keys]);
 }

@@ -1,4 +1,4 @@
-// What the fleet commands need of a policy. A store, which is a file or a database, applies a change at once. A chain
+// The interface of the fleet commands to a policy. A store, which is a file or a database, applies a change at once. A chain
 // waits for its signers and its timelock. docs/design/fleet.md has the rules for changes.
 import type { Finding } from '../finding.js';
 import type { Change, Edit } from './change.js';
@@ -6,17 +6,24 @@ import type { Change, Edit } from './change.js';
 /** Why a command cannot go on yet, for whom it waits, and until when if that is known. */
 export type Wait = Finding & { readonly who: 'you' | 'signers' | 'chain'; readonly until?: Date };
 
+/** How far a change has come. */
+export interface Progress {
+  /** null once the policy has the whole change. */
+  readonly wait: Wait | null;
+  /** Those of its edits that the policy has. */
+  readonly done: readonly Edit[];
+  /** The id of each application that those have created, by its name. */
+  readonly created: ReadonlyMap<string, string>;
+}
+
 export interface Policy {
   /**
    * Changes nothing. Returns null for a contract with rules of its own, which has no lists to read.
    * @param whole true to search a contract's events. Otherwise its view has only the KMSs that the folder knows.
    */
   read(whole: boolean): Promise<PolicyView | null>;
-  /**
-   * Takes the next step towards this change. A repeated call proposes nothing twice.
-   * @returns null once the policy has the change
-   */
-  propose(change: Change): Promise<Wait | null>;
+  /** Takes the next step towards this change. A repeated call proposes nothing twice. */
+  propose(change: Change): Promise<Progress>;
 }
 
 export interface PolicyView {
@@ -26,6 +33,12 @@ export interface PolicyView {
   readonly kmss: readonly AllowedKms[] | null;
   /** The changes that this folder has proposed, the oldest first. Only a whole view of a chain has any. */
   readonly changes: readonly ProposedChange[];
+  /** The allowed versions of the applications that the folder has named, by id. A chain shows them only in a whole view. */
+  readonly versions: ReadonlyMap<string, readonly string[]>;
+  /** True if it has an application that a KMS would refuse to make a first root for. */
+  readonly hasApplications: boolean;
+  /** Weak spots in who may change the policy, and how. */
+  readonly doubts: readonly string[];
   /** False if the policy may have further entries, or further changes may be waiting. */
   readonly isComplete: boolean;
   /** True if an application can stay on its root when the next one is activated. */

@@ -19,39 +19,69 @@ import { policyOptions } from '../../shared/fleet-file/policy-places.js';
 import { namesPlatforms } from '../../shared/project/platforms.js';
 import type { Run } from '../run.js';
 import { demandPolicyInForce } from '../state/demand.js';
-import { type Change, type Edit, type EditOf, withValues } from './change.js';
+import { finding } from '../finding.js';
+import { demandPlatformAllowed } from '../machines/platforms.js';
+import { type Change, type Edit, type EditOf, inWords, removesVersions, withValues } from './change.js';
 import { demandKmssKnown } from './known-kmss.js';
-import type { Policy, PolicyView } from './policy.js';
+import type { Policy, PolicyView, Progress } from './policy.js';
+import { replicasBehind } from './replicas-behind.js';
+import { allowVersion, idOfName, removeVersions } from './store-apps.js';
 
 export function storePolicy(run: Run, place: string): Policy {
   return { read: () => read(place), propose: (change) => propose(run, place, change) };
 }
 
 async function read(place: string): Promise<PolicyView> {
-  const { general, kms } = (await loadPolicy(place)).review().parts;
+  const { general, kms, apps } = (await loadPolicy(place)).review().parts;
   return {
     roots: general && { current: general.currentRootEpoch, keys: general.rootEpochs.map((one) => one.k256Pubkey) },
     kmss: kms && kms.mrAggregated.map((measurement) => ({ measurement, isInForce: true })),
     changes: [],
+    versions: new Map(
+      [...(apps ?? [])].flatMap(([id, entry]) => (typeof entry === 'string' ? [] : [[id, entry.composeHashes]])),
+    ),
+    hasApplications: Boolean(apps?.size),
+    doubts: [],
     isComplete: general !== null && kms !== null,
     canStay: true,
   };
 }
 
-/** @throws what `demandPolicyInForce` throws, before anything is changed */
-async function propose(run: Run, place: string, { edits }: Change): Promise<null> {
+async function propose(run: Run, place: string, change: Change): Promise<Progress> {
+  const { fleet } = run;
+  const { edits } = change;
+  const isRevoking = edits.length > 0 && edits.every(removesVersions);
+  for (const edit of edits) if (edit.kind === 'allow-kms') await demandPlatformAllowed(fleet, edit);
+  await save(run, place, edits, isRevoking);
+  const behind = isRevoking ? await replicasBehind(fleet.path, place) : [];
+  const created = new Map(
+    edits.flatMap((edit) => (edit.kind === 'create-app' ? [[edit.name, idOfName(fleet, edit.name)]] : [])),
+  );
+  if (behind.length === 0) return { wait: null, done: edits, created };
+  const text = [
+    `Waiting for you: the request to ${inWords(edits)} is saved, but not known to be in force:`,
+    ...behind.map(({ replica, reason }) => `  ${replica}: ${reason}`),
+    `Check that the policy service runs and reads ${place} itself.`,
+  ];
+  return { wait: { ...finding(change.code, change.subject, text), who: 'you' }, done: [], created };
+}
+
+/**
+ * @param isRevoking true to save the edits whatever the state of the replicas
+ * @throws what `demandPolicyInForce` throws, before anything is changed
+ */
+async function save(run: Run, place: string, edits: readonly Edit[], isRevoking: boolean): Promise<void> {
   const { fleet, say } = run;
   const makeAll = (policy: PolicyDocument): string[] => edits.flatMap((edit) => make(fleet, policy, edit) ?? []);
   const trial = await loadPolicy(place);
   const before = trial.text;
   const notes = makeAll(trial);
-  if (trial.text === before) return null;
-  const { warning } = await demandPolicyInForce(run);
+  if (trial.text === before) return;
+  const { warning = null } = isRevoking ? {} : await demandPolicyInForce(run);
   if (warning !== null) say(warning);
   say(`Changing the policy: ${withValues(edits)}.`);
   await editPolicy(place, (policy) => void makeAll(policy));
   for (const note of notes) say(note);
-  return null;
 }
 
 /** Returns a note on each thing that the edit has added besides what its words say. */
@@ -84,7 +114,16 @@ function make(fleet: FleetFile, policy: PolicyDocument, edit: Edit): string[] | 
       return markLeaked(policy, edit.appId, edit.epoch, edit.served);
     case 'revoke-versions':
       return revokeLeakedVersions(policy, edit.versions);
+    case 'allow-version':
+      return allowVersion(fleet, policy, edit);
+    case 'remove-version':
+    case 'remove-other-versions':
+      return removeVersions(policy, edit);
+    case 'allow-device':
     case 'carry-over':
+    case 'create-app':
+    case 'accept-ownership':
+    case 'raise-delay':
       return;
   }
 }

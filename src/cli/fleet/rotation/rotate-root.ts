@@ -1,6 +1,9 @@
 // The planned rotation of the root. `dstack fleet rotate` prepares the next root, and a later call with --activate
 // makes it current. An application is stranded if it would lose its keys at that activation.
 import { Admin } from '../../../../gen/dstack/kms/v1/admin_pb.js';
+import { deploymentsUnder } from '../apps/allow.js';
+import { allowancesDue } from '../apps/requests.js';
+import { allowAdvice } from '../apps/versions.js';
 import { ensureBackup } from '../backup/backup.js';
 import { listsOf } from '../policy/chain-lists.js';
 import { demandWorkingFleet, everyReplica, wholeFleet, wholeFleetIn } from '../state/demand.js';
@@ -256,7 +259,7 @@ function publishingAdvice(tokenKeys: TokenKeys | null): string[] {
 
 function askForActivation({ epoch, picture, backupAdvice, tokenKeys }: PreparedRoot): Finding {
   const lines = [`${everyReplica(picture)} holds root epoch ${epoch}, and nothing uses it yet.`, backupAdvice];
-  lines.push(...publishingAdvice(tokenKeys));
+  lines.push(...publishingAdvice(tokenKeys), ...allowAdvice(picture.fleet));
   return finding('NEXT_COMMAND', '', [...lines, `Then run \`${ACTIVATE}\`.`], ACTIVATE);
 }
 
@@ -272,7 +275,10 @@ async function activateEpoch(run: Run, epoch: number): Promise<readonly string[]
     throw refused(`root epoch ${epoch} was not verified here: use the newest copy of this folder`);
   // The operator may acknowledge other KMSs with --without.
   const machines = [...readMachines(run.fleet), ...replicas, ...readMachines(run.fleet, 'retired')];
-  const edits = [activation(epoch, root, [...machines.flatMap(measurementsOf), ...(run.otherKmss ?? [])])];
+  const edits = [
+    ...allowancesDue(run, epoch),
+    activation(epoch, root, [...machines.flatMap(measurementsOf), ...(run.otherKmss ?? [])]),
+  ];
   await changePolicy(run, { code: 'ACTIVATE_ROOT', subject: String(epoch), edits }, () =>
     namesOfReplicasWhere(run, ({ rootEpoch }) => rootEpoch !== epoch),
   );
@@ -284,6 +290,7 @@ async function activateEpoch(run: Run, epoch: number): Promise<readonly string[]
     `${everyReplica(picture)} serves root epoch ${epoch}. Its certificate is ${currentCaFile(run.fleet)}.`,
     backupAdvice,
     ...linesOf(about(findings, 'applications', 'unchecked', 'note')),
+    ...deploymentsUnder(run, epoch),
   ];
   if (tokenKeys?.keys.some(({ state }) => state === 'retired'))
     lines.push(`Repeat this command after one token lifetime, to drop the retired key from ${tokenKeys.folder}.`);

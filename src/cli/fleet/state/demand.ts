@@ -3,7 +3,7 @@
 // of them.
 import type { PolicyParts } from '../../../kms/policy/file/policy-format.js';
 import { epochsInPolicy, noteAppEpochs, rolledBackApps } from './app-epochs.js';
-import { about, type Fact, type Finding, finding, PersonMustAct, Stopped } from '../finding.js';
+import { about, type Fact, type Finding, PersonMustAct, REPEAT, Stopped } from '../finding.js';
 import { saveAsCurrentCa } from '../../shared/fleet-folder/roots.js';
 import { judge } from '../judge/judge.js';
 import { withoutEffectsOfPolicyFailure } from '../judge/effects.js';
@@ -73,11 +73,15 @@ async function noteAppEpochsInForce(picture: Picture): Promise<void> {
 export async function demand(run: Run, facts: readonly Fact[], ...heading: readonly string[]): Promise<Picture> {
   const { picture, faults } = await waitForFacts(run, facts);
   if (faults.length === 0) return picture;
-  if (waitsForFile(picture, faults))
-    throw new PersonMustAct(...faults, finding('NOTE', '', 'Then repeat this command.'));
+  throw stopFor(picture, faults, ...heading);
+}
+
+/** The error with which these faults of the fleet end a command. */
+export function stopFor(picture: Picture, faults: readonly Finding[], ...heading: readonly string[]): Error {
+  if (waitsForFile(picture, faults)) return new PersonMustAct(...faults, REPEAT);
   // While no replica has the keys, the other faults follow from that.
   const lostKeys = judge(picture).filter(({ code }) => code === 'KEYS_LOST');
-  throw new Stopped(
+  return new Stopped(
     'REFUSED',
     lostKeys.length > 0 ? lostKeys : withoutEffectsOfPolicyFailure(picture, faults),
     ...heading,

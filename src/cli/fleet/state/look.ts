@@ -254,6 +254,8 @@ function applicationReportIn(
 
 /** Finds the state of one machine. */
 export async function look(fleet: FleetFile, machine: Machine): Promise<Replica> {
+  if (machine.zone !== undefined && machine.measurement === null)
+    return { ...machine, state: 'unverified', code: 'NEW_REPLICA', why: 'it is not verified yet' };
   let health: MainAnswer;
   try {
     health = await askMainPort(machine.url, '/health');

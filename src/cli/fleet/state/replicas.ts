@@ -75,7 +75,8 @@ export interface Serving extends Machine {
 }
 
 export interface NotServing extends Machine {
-  readonly state: 'down' | 'onboarding' | 'unusable';
+  /** An `unverified` machine has no measurement yet, and is not asked. */
+  readonly state: 'unverified' | 'down' | 'onboarding' | 'unusable';
   readonly code: Code;
   /** The reason in words, for a message. */
   readonly why: string;
@@ -93,6 +94,8 @@ export interface Administered extends Serving {
 export type Replica = Serving | NotServing;
 
 export const serves = (replica: Replica): replica is Serving => replica.state === 'serving';
+export const isDown = (machine: Machine | Replica): machine is NotServing =>
+  'state' in machine && machine.state === 'down';
 export const answersOnAdminPort = (replica: Replica): replica is Administered =>
   serves(replica) && replica.port !== null;
 /**

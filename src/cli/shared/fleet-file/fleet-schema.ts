@@ -6,6 +6,7 @@ import { pathValue, textValue } from '../../../lib/config/values.js';
 import { hex, readHex } from '../../../lib/encoding/hex.js';
 import { readHost } from '../../../lib/encoding/host.js';
 import { FormatError } from '../../../lib/errors/format-error.js';
+import { appTable, gcpTable, nameValue, timelockTable, zoneValue } from './cloud-schema.js';
 import { policyKey } from './policy-places.js';
 
 export const hostOf = (url: string): string => new URL(url).hostname.replaceAll(/^\[|\]$/g, '');
@@ -123,8 +124,11 @@ const replica = z.strictObject({
   /**
    * The `https` address at which guests, other replicas and you reach it. Until it has keys, Onboard answers there over
    * `http`.
+   * @default required without `zone`
    */
-  url: address,
+  url: address.optional(),
+  /** The zone of a machine on [Google Cloud](docs/guides/cloud.md). Its addresses then follow from its name. */
+  zone: zoneValue.optional(),
   /** The `https` address of its admin port. Only an adopted replica may have none. */
   admin: address.optional(),
   /** `true` for a KMS that was made by hand. The commands never describe it. */
@@ -147,7 +151,7 @@ export const fleetSchema = z.strictObject({
   /**
    * The address at which you publish the files `roots/<n>.json`. A
    * [policy contract](docs/guides/on-chain-policy.md#with-a-fleet) names each as the evidence of its root.
-   * @default required under a contract
+   * @default `https://<gcp.domain>/roots`, and otherwise required under a contract
    */
   roots_url: textValue((text) => {
     const url = URL.parse(text);
@@ -155,6 +159,9 @@ export const fleetSchema = z.strictObject({
       throw new FormatError('must be an address such as https://example.com/kms/roots, without a query or a password');
     return url.href.replace(/\/$/, '');
   }).optional(),
+  gcp: gcpTable.optional(),
+  timelock: timelockTable.optional(),
+  app: z.record(nameValue, appTable).default({}),
   machine: shape
     .extend({
       /** `true` in a [practice fleet](docs/reference/fleet-file.md#a-practice-fleet). A replica cannot override it. */

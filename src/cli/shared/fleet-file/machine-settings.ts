@@ -1,5 +1,6 @@
 // Builds the kms.toml of one machine from the table `[settings]` of fleet.toml, which all machines share.
-import { mergeDocuments, valueAt } from '../../../lib/config/merge.js';
+import { DEVELOPMENT_ROOT_FILES } from '../../../lib/config/development-root-files.js';
+import { isTable, mergeDocuments, valueAt } from '../../../lib/config/merge.js';
 import { hostOf } from './fleet-schema.js';
 import { simulatorFiles } from '../fleet-folder/named-files.js';
 
@@ -132,4 +133,16 @@ export function withPaths(
     const change = key.split('.').reduceRight<unknown>((value, name) => ({ [name]: value }), replace(path, key));
     return mergeDocuments(result, change);
   }, settings);
+}
+
+/** Settings that name a trust anchor or collateral in a file. */
+export const TRUST_FILES = [
+  'collateral_file',
+  ...Object.keys(DEVELOPMENT_ROOT_FILES).map((key) => `root_ca.${key}`),
+].map((key) => `core.attestation.${key}`);
+
+/** Flattens nested tables into pairs of a dotted key and its value. Each key begins with `key`. */
+export function leavesOf(value: unknown, key: string): [string, unknown][] {
+  if (!isTable(value)) return [[key, value]];
+  return Object.entries(value).flatMap(([name, inner]) => leavesOf(inner, `${key}.${name}`));
 }

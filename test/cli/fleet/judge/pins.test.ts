@@ -1,7 +1,7 @@
 // The judge of pins, on records that are written by hand. stolen-pins.test.ts has real ones.
 import { rootCertificates } from 'node:tls';
 import { expect, it } from 'vitest';
-import { leavesOf } from '../../../../src/cli/shared/fleet-file/fleet-file.js';
+import { leavesOf } from '../../../../src/cli/shared/fleet-file/machine-settings.js';
 import type { Machine } from '../../../../src/cli/fleet/folder/machines.js';
 import { pinFindings } from '../../../../src/cli/fleet/judge/pins.js';
 import type { Picture } from '../../../../src/cli/fleet/state/picture.js';

@@ -2,7 +2,7 @@ import { writeFileSync } from 'node:fs';
 import { dirname, join } from 'node:path';
 import { expect, it } from 'vitest';
 import { readFleetFile } from '../../../../src/cli/shared/fleet-file/fleet-file.js';
-import { describeAndList } from '../../../../src/cli/fleet/machines/new-machines.js';
+import { describeAndList } from '../../../support/fleet/describe-and-list.js';
 import { PRODUCTION_FLEET, PROVIDER, writeFleet } from '../../../support/fleet/production-file.js';
 import { blocksOf } from '../../../support/page.js';
 

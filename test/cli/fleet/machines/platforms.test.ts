@@ -5,7 +5,7 @@ import { expect, it } from 'vitest';
 import { parse as parseYaml } from 'yaml';
 import { readFleetFile } from '../../../../src/cli/shared/fleet-file/fleet-file.js';
 import { applyFleet } from '../../../../src/cli/fleet/commands.js';
-import { describeAndList } from '../../../../src/cli/fleet/machines/new-machines.js';
+import { describeAndList } from '../../../support/fleet/describe-and-list.js';
 import { allowKms } from '../../../../src/cli/policy/kms-and-roots.js';
 import { parseKmsConfig } from '../../../../src/kms/config/kms-config.js';
 import { authority, pem } from '../../../support/chain/authorities.js';

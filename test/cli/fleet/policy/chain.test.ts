@@ -45,7 +45,12 @@ async function start(owner: 'wallet' | 'safe' | 'timelock', delay = 0) {
     await node.chain.send(node.kms, 'transferOwnership(address)', governance.safe);
     await governance.send([{ to: node.kms, data: contractFunction('acceptOwnership()')().data }]);
   }
-  const fleet = { directory, path: join(directory, 'fleet.toml'), rootsUrl: 'https://example.com/roots' } as FleetFile;
+  const fleet = {
+    directory,
+    path: join(directory, 'fleet.toml'),
+    rootsUrl: 'https://example.com/roots',
+    timelock: null,
+  } as FleetFile;
   for (const [name, measurement] of Object.entries({ a: A, b: B })) {
     const record = {
       version: 1,
@@ -69,7 +74,7 @@ async function start(owner: 'wallet' | 'safe' | 'timelock', delay = 0) {
     );
   const folder = join(directory, 'changes');
   const files = () => (existsSync(folder) ? readdirSync(folder).sort() : []);
-  const propose = (...edits: Edit[]) => policy().propose({ code: 'ALLOW_KMS', subject: '', edits });
+  const propose = async (...edits: Edit[]) => (await policy().propose({ code: 'ALLOW_KMS', subject: '', edits })).wait;
   const send = (number: number) =>
     owner === 'wallet'
       ? runScript(node, [readFileSync(join(folder, `${number}.sh`), 'utf8')])

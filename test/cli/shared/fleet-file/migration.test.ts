@@ -5,7 +5,7 @@ import { expect, it } from 'vitest';
 import { applyFleet } from '../../../../src/cli/fleet/commands.js';
 import { readMachines } from '../../../../src/cli/fleet/folder/machines.js';
 import { outdatedMachines } from '../../../../src/cli/fleet/machines/machines.js';
-import { describeAndList } from '../../../../src/cli/fleet/machines/new-machines.js';
+import { describeAndList } from '../../../support/fleet/describe-and-list.js';
 import { readFleetFile } from '../../../../src/cli/shared/fleet-file/fleet-file.js';
 import { migrate, migratedInputs, withoutRemovedSettings } from '../../../../src/cli/shared/fleet-file/migration.js';
 import { saveRoot } from '../../../../src/cli/shared/fleet-folder/roots.js';

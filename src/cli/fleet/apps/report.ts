@@ -1,0 +1,62 @@
+// The applications and their versions by name, for `dstack fleet status`.
+import { APPLY, type Finding, finding } from '../finding.js';
+import { readApps, type Version } from '../folder/apps.js';
+import type { PolicyView } from '../policy/policy.js';
+import type { Run } from '../run.js';
+import { allowancesDue, creationsDue, revocationsDue } from './requests.js';
+import { inWords } from '../policy/change.js';
+
+export interface VersionRow {
+  readonly name: string;
+  /** null for a version that the policy has got from elsewhere. */
+  readonly number: number | null;
+  readonly state: 'allowed' | 'not allowed' | 'unknown';
+  readonly rootEpoch: number | null;
+  readonly composeHash: string;
+  readonly appId: string;
+}
+
+/** Leaves out the versions that are neither allowed nor the newest. */
+export function versionRows({ fleet }: Run, view: PolicyView | null): VersionRow[] {
+  return [...readApps(fleet)].flatMap(([name, { id: appId, versions }]) => {
+    const listed = view?.versions.get(appId) ?? [];
+    const rowOf = ({ number, rootEpoch, composeHash }: Version): VersionRow => {
+      const state = listed.includes(composeHash) ? 'allowed' : view?.isComplete ? 'not allowed' : 'unknown';
+      return { name, number, state, rootEpoch, composeHash, appId };
+    };
+    const unnamed = listed.filter((hash) => !versions.some(({ composeHash }) => composeHash === hash));
+    return [
+      ...versions.map(rowOf).filter(({ state }, index) => state !== 'not allowed' || index === versions.length - 1),
+      ...unnamed.map((composeHash): VersionRow => ({
+        name,
+        number: null,
+        state: 'allowed',
+        rootEpoch: null,
+        composeHash,
+        appId,
+      })),
+    ];
+  });
+}
+
+/** Reports the requests that the policy has not had, and the allowed versions that pin a leaked root. */
+export function* appFindings(run: Run, view: PolicyView | null, firstSafeEpoch: number): Iterable<Finding> {
+  const current = view?.roots?.current ?? 0;
+  const asked = {
+    REVOKE_VERSIONS: revocationsDue(run),
+    ALLOW_VERSIONS: [...creationsDue(run.fleet), ...allowancesDue(run, current)],
+  };
+  for (const code of ['REVOKE_VERSIONS', 'ALLOW_VERSIONS'] as const)
+    if (asked[code].length > 0)
+      yield finding(code, '', `the request to ${inWords(asked[code])} is not finished. Run \`${APPLY}\``, APPLY);
+  for (const { name, number, state, rootEpoch } of current < firstSafeEpoch ? [] : versionRows(run, view)) {
+    const command = `dstack fleet revoke ${name}@${number}`;
+    if (state === 'allowed' && rootEpoch !== null && rootEpoch < firstSafeEpoch)
+      yield finding(
+        'LEAKED_VERSION_ALLOWED',
+        name,
+        `${name}@${number} had the keys of a leaked root, and is allowed. Run \`${command}\``,
+        command,
+      );
+  }
+}

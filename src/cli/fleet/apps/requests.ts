@@ -1,0 +1,139 @@
+// Turns the requests in apps.json into edits of the policy, and records those that the policy has.
+import type { FleetFile } from '../../shared/fleet-file/fleet-file.js';
+import { trustedRoots } from '../../shared/fleet-folder/roots.js';
+import { type App, readApps, saveApps, type Version } from '../folder/apps.js';
+import { readChanges } from '../folder/changes.js';
+import { type Edit, type EditOf, hasDecision } from '../policy/change.js';
+import { refused, type Run } from '../run.js';
+
+export const lastChangeNumber = (fleet: FleetFile): number => readChanges(fleet).at(-1)?.number ?? 0;
+
+export const hasHadVersion = (fleet: FleetFile): boolean =>
+  [...readApps(fleet).values()].some(({ versions }) => versions.some(({ wasAllowed }) => wasAllowed));
+
+/** Records the ids that fleet.toml states. @throws CommandError REFUSED for one that would change an application's keys */
+export async function recordStatedIds(fleet: FleetFile): Promise<void> {
+  const known = readApps(fleet);
+  const added = fleet.apps.flatMap(({ name, id }): [string, App][] => {
+    const before = known.get(name)?.id ?? id;
+    if (id !== null && before !== id)
+      throw refused(
+        `${name} has the id ${before}, and another id has other keys. Correct its id in ${fleet.path}, or give it another name`,
+      );
+    return id === null || known.has(name) ? [] : [[name, { id, versions: [], revocation: null }]];
+  });
+  if (added.length > 0) await saveApps(fleet, added);
+}
+
+export function creationsDue(fleet: FleetFile): Edit[] {
+  const known = readApps(fleet);
+  return fleet.apps
+    .filter(({ name, id }) => id === null && !known.has(name))
+    .map(({ name }) => ({ kind: 'create-app', name }));
+}
+
+/** Leaves out the requests that the signers have cancelled, unless --again names that change. */
+function uncancelled<One extends Edit & { readonly after: number }>(
+  { fleet, again = [] }: Run,
+  edits: readonly One[],
+): One[] {
+  const changes = readChanges(fleet).filter(({ form }) => form !== 'cancellation');
+  return edits.filter((edit) => {
+    const last = changes.findLast((change) => hasDecision(change.edits, edit));
+    return last?.fate !== 'cancelled' || last.number <= edit.after || again.includes(last.number);
+  });
+}
+
+const pins = (fleet: FleetFile, { rootEpoch, root }: Version): boolean =>
+  trustedRoots(fleet)[rootEpoch]?.k256_pubkey === root;
+
+/** The requested versions that pin the root of this epoch. No other one is ever proposed, since its root may have leaked. */
+export function allowancesDue(run: Run, epoch: number): EditOf<'allow-version'>[] {
+  const edits = [...readApps(run.fleet)].flatMap(([name, { id: appId, versions }]) =>
+    versions.flatMap((version): EditOf<'allow-version'>[] => {
+      const { request, wasAllowed: _wasAllowed, root: _root, ...facts } = version;
+      const isDue = request?.to === 'allow' && version.rootEpoch === epoch && pins(run.fleet, version);
+      return isDue ? [{ kind: 'allow-version', name, appId, after: request.after, ...facts }] : [];
+    }),
+  );
+  return uncancelled(run, edits);
+}
+
+export function isStillAsked(fleet: FleetFile, { name, number }: EditOf<'allow-version'>): boolean {
+  const version = readApps(fleet)
+    .get(name)
+    ?.versions.find((one) => one.number === number);
+  return version?.request?.to === 'allow' && pins(fleet, version);
+}
+
+function removalOfOthers(
+  name: string,
+  { id, versions }: App,
+  after: number,
+  isKept: (version: Version) => boolean,
+): EditOf<'remove-other-versions'> {
+  const hashesOf = (some: readonly Version[]): string[] => some.map(({ composeHash }) => composeHash);
+  return {
+    kind: 'remove-other-versions',
+    name,
+    appId: id,
+    after,
+    kept: hashesOf(versions.filter(isKept)),
+    known: hashesOf(versions),
+  };
+}
+
+export function revocationsDue(run: Run): Edit[] {
+  const edits = [...readApps(run.fleet)].flatMap(
+    ([name, app]): EditOf<'remove-version' | 'remove-other-versions'>[] => {
+      const { id: appId, versions, revocation } = app;
+      // A version that was asked for after the revocation stays.
+      const ofAll =
+        revocation === null
+          ? []
+          : [removalOfOthers(name, app, revocation.after, ({ number }) => number > revocation.upTo)];
+      const ofOne = versions.flatMap(({ request, number, composeHash }) =>
+        request?.to === 'revoke'
+          ? [{ kind: 'remove-version', name, appId, after: request.after, number, composeHash } as const]
+          : [],
+      );
+      return [...ofAll, ...ofOne];
+    },
+  );
+  return uncancelled(run, edits);
+}
+
+/** Revokes, in every application that the folder has named, each version that does not pin a root from this epoch on. */
+export function removalsBeforeRoot(fleet: FleetFile, epoch: number): Edit[] {
+  const isSafe = (version: Version): boolean => version.rootEpoch >= epoch && pins(fleet, version);
+  return [...readApps(fleet)].map(([name, app]) => removalOfOthers(name, app, 0, isSafe));
+}
+
+/** @param created the ids of new applications, by name */
+export async function recordAppEdits(
+  fleet: FleetFile,
+  done: readonly Edit[],
+  created: ReadonlyMap<string, string>,
+): Promise<void> {
+  const changed = new Map<string, App>(
+    [...created].map(([name, id]) => [name, { id, versions: [], revocation: null }]),
+  );
+  const known = done.some((edit) => 'after' in edit) ? readApps(fleet) : changed;
+  for (const edit of done) {
+    const app = 'after' in edit ? (changed.get(edit.name) ?? known.get(edit.name)) : undefined;
+    if (app === undefined || !('after' in edit)) continue;
+    const isDone = ({ composeHash }: Version): boolean =>
+      'kept' in edit ? !edit.kept.includes(composeHash) : composeHash === edit.composeHash;
+    const versions = app.versions.map((version) =>
+      isDone(version)
+        ? { ...version, request: null, wasAllowed: version.wasAllowed || edit.kind === 'allow-version' }
+        : version,
+    );
+    changed.set(edit.name, {
+      ...app,
+      versions,
+      revocation: 'kept' in edit && app.revocation?.after === edit.after ? null : app.revocation,
+    });
+  }
+  if (changed.size > 0) await saveApps(fleet, changed);
+}

@@ -1,0 +1,166 @@
+// Makes the files of an application's next version, and finds its hash.
+import { measureEnclave } from '../../image/enclave.js';
+import { init } from '../../init/command.js';
+import { kmsUrlsOf } from '../../shared/fleet-file/cloud-file.js';
+import type { AppEntry, FleetFile } from '../../shared/fleet-file/entries.js';
+import { osImageOf } from '../../shared/evidence/os-image.js';
+import { namedFileExists, namedPath } from '../../shared/fleet-folder/named-files.js';
+import { recordsOf } from '../../shared/fleet-folder/records.js';
+import { type Root, trustedRoots } from '../../shared/fleet-folder/roots.js';
+import { platformRulesIn } from '../../shared/project/platforms.js';
+import { plainHex, readExpectIn } from '../../shared/project/project.js';
+import { allowedPlatforms } from '../../../attestation/platform-rules.js';
+import { terminalIo } from '../../terminal-io.js';
+import {
+  type App,
+  appFolder,
+  draftVersion,
+  productionIdBeside,
+  readApps,
+  type Version,
+  writeEnclaveFiles,
+} from '../folder/apps.js';
+import { gcpImageHash, saveCloudConfig, saveCloudProject } from '../folder/cloud-project.js';
+import { readMachines } from '../folder/machines.js';
+import { imageFolderOf, projectText } from '../machines/gcp/files.js';
+import { refused, type Run } from '../run.js';
+
+type Facts = Pick<Version, 'composeHash' | 'osImages' | 'platforms' | 'gcpProjects'>;
+
+/** The newest verified root, which new versions pin. It is null while that has leaked, or before the first. */
+export function rootToPin(fleet: FleetFile): { readonly epoch: number; readonly root: Root } | null {
+  const [roots, { leak, firstSafeEpoch }] = [trustedRoots(fleet), recordsOf(fleet)];
+  const [epoch, root] = [roots.length - 1, roots.at(-1)];
+  return root === undefined || epoch < Math.max(firstSafeEpoch, leak?.rootEpoch ?? 0) ? null : { epoch, root };
+}
+
+/** Keeps the KMS, the pin and the id in each enclave's agent.toml up to date. */
+export async function writeEnclaveSettings({ fleet, say }: Run): Promise<void> {
+  const enclaves = fleet.apps.filter(({ kind }) => kind === 'enclave');
+  const pin = enclaves.length === 0 ? undefined : rootToPin(fleet)?.root.ca_pubkey;
+  if (pin === undefined) return;
+  for (const { name } of enclaves) {
+    const id = readApps(fleet).get(name)?.id;
+    if (
+      id !== undefined &&
+      (await writeEnclaveFiles(fleet, name, { kms_urls: kmsUrlsOf(fleet), key_provider_id: pin, app_id: id }))
+    )
+      say(`Wrote the settings of ${name} to ${appFolder(fleet, name)}. Build its next version from that folder.`);
+  }
+}
+
+/** Returns the version that the application's files are now: one of its earlier ones, or the next. */
+export async function presentVersion(
+  run: Run,
+  entry: AppEntry,
+  app: App,
+  pinned: { epoch: number; root: Root },
+): Promise<Version> {
+  const { name } = entry;
+  const next = (app.versions.at(-1)?.number ?? 0) + 1;
+  const earlierOf = ({ composeHash }: Facts): Version | undefined =>
+    app.versions.find((one) => one.composeHash === composeHash);
+  const fill = (folder: string): Promise<Facts> => describeWorkload(run, entry, app.id, pinned.root, folder);
+  const facts =
+    entry.kind === 'enclave'
+      ? await describeEnclave(run.fleet, entry)
+      : await draftVersion(run.fleet, name, fill, (draft) => (earlierOf(draft) === undefined ? next : null));
+  const earlier = earlierOf(facts);
+  if (earlier !== undefined && earlier.root !== pinned.root.k256_pubkey)
+    throw refused(
+      `${entry.file} is ${name}@${earlier.number}, which pins another root than epoch ${pinned.epoch}. Build it again from ${appFolder(run.fleet, name)}`,
+    );
+  const own = {
+    number: next,
+    rootEpoch: pinned.epoch,
+    root: pinned.root.k256_pubkey,
+    wasAllowed: false,
+    request: null,
+  };
+  return { ...(earlier ?? own), ...facts };
+}
+
+async function describeEnclave(fleet: FleetFile, { name, file }: AppEntry): Promise<Facts> {
+  if (!namedFileExists(file))
+    throw refused(`${file} does not exist. Build it from ${appFolder(fleet, name)}, as docs/guides/cloud.md shows`);
+  const hash = String(Reflect.get(Object((await measureEnclave(file)).json), 'os_image_hash'));
+  // An enclave chooses its id, so it would get the keys of each application that lists its image.
+  for (const [other, { versions }] of readApps(fleet))
+    if (other !== name && versions.some(({ composeHash }) => composeHash === hash))
+      throw refused(`${file} is an image of ${other}. Build an image for each application`);
+  return { composeHash: hash, osImages: [hash], platforms: ['nitro'], gcpProjects: null };
+}
+
+/** Runs `dstack init` into that folder. What dstack-app.toml leaves open is as for the replicas. */
+async function describeWorkload(
+  { fleet, say }: Run,
+  entry: AppEntry,
+  appId: string,
+  root: Root,
+  folder: string,
+): Promise<Facts> {
+  const { gcp } = fleet;
+  const { name, file } = entry;
+  const deployed = entry.id === null ? productionIdBeside(file) : null;
+  if (deployed !== null && deployed !== appId)
+    throw refused(
+      `\`dstack init\` has described ${file} under the id ${deployed}, but ${name} has another id, and so other keys. If it is deployed under that id, name it [app.${name}-1] with id = "${deployed}" in ${fleet.path}. Otherwise remove that expect.json`,
+    );
+  const places = gcp === null ? {} : { platforms: ['gcp-tdx' as const], gcp_projects: [String(gcp.number)] };
+  const defaults = {
+    members: gcp === null ? {} : { secure_time: true },
+    production: { os_images: [await osImageFor(fleet)], ...places },
+  };
+  const options = {
+    rootCa: root.ca_pubkey,
+    appId,
+    output: folder,
+    osImage: [],
+    keepPrevious: false,
+    force: false,
+    defaults,
+  };
+  const { text } = await init(file, options, { ...terminalIo(), err: say });
+  // The first line names the draft's folder.
+  say(`${name}, from ${file}:`);
+  for (const line of text.slice(1)) say(line);
+  const expected = readExpectIn(folder);
+  const rules = platformRulesIn(expected);
+  if (gcp !== null) {
+    // An upgrade deletes the machine of the application's name.
+    if (readMachines(fleet).some((one) => one.name === name))
+      throw refused(`a KMS has the name ${name} too. Retire it first`);
+    const [imageFolder, zone] = [
+      imageFolderOf(fleet),
+      entry.zone ?? fleet.replicas.flatMap((one) => one.zone ?? [])[0] ?? '',
+    ];
+    await saveCloudProject(folder, projectText(gcp, { name, zone, appId, imageFolder, keyProvider: 'kms' }));
+    await saveCloudConfig(folder, imageFolder, kmsUrlsOf(fleet));
+  }
+  return {
+    composeHash: plainHex(String(expected.composeHashes?.[0])),
+    osImages: (expected.osImages ?? []).map(plainHex),
+    platforms: allowedPlatforms(rules) ?? ['tdx'],
+    gcpProjects: rules.gcpProjects,
+  };
+}
+
+/** The hash of the OS image that the replicas boot. */
+async function osImageFor(fleet: FleetFile): Promise<string> {
+  if (fleet.gcp !== null) return gcpImageHash(imageFolderOf(fleet));
+  const folder = fleet.replicas.flatMap(({ shape }) => shape.os_image ?? [])[0];
+  const hash =
+    folder === undefined
+      ? readMachines(fleet).flatMap(({ osImage }) => osImage ?? [])[0]
+      : (await osImageOf(namedPath(fleet.directory, folder), null)).hash;
+  if (typeof hash !== 'string') throw refused(`no OS image is known: set machine.os_image in ${fleet.path}`);
+  return hash;
+}
+
+/** Says how the applications get versions for a root that awaits its activation. */
+export function allowAdvice({ apps }: FleetFile): string[] {
+  if (apps.length === 0) return [];
+  const rebuild = apps.some(({ kind }) => kind === 'enclave') ? 'Build each enclave again, and run' : 'Run';
+  const names = apps.map(({ name }) => name).join(' ');
+  return [`${rebuild} \`dstack fleet allow ${names}\`, so that the activation allows versions that pin the new root.`];
+}

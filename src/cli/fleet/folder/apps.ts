@@ -1,0 +1,113 @@
+// apps.json gives applications and their versions names. Only the policy says which versions are allowed. The files of
+// a workload's version are in apps/<name>/<number>, and those for building an enclave in apps/<name>.
+import { existsSync } from 'node:fs';
+import { mkdir, mkdtemp, rename, rm } from 'node:fs/promises';
+import { dirname, join } from 'node:path';
+import { z } from 'zod';
+import { PLATFORMS } from '../../../attestation/tee-variant.js';
+import { hexText } from '../../../lib/config/values.js';
+import { packageFolder } from '../../../lib/files/build-version.js';
+import { keep, keepJson, readKept, readKeptJson } from '../../shared/fleet-folder/disk.js';
+import type { Folder } from '../../shared/fleet-folder/paths.js';
+import { readPrevious } from '../../shared/project/manifest.js';
+import { plainHex, readExpectIn } from '../../shared/project/project.js';
+import { siteOf } from '../../shared/project/site.js';
+
+/** `after` is the number of the last change before the request, so that only a later cancellation ends it. */
+const requestSchema = z.object({ to: z.enum(['allow', 'revoke']), after: z.int() });
+
+const versionSchema = z.object({
+  number: z.int().min(1),
+  composeHash: hexText(32),
+  osImages: z.array(hexText(32)).readonly(),
+  platforms: z.array(z.enum(PLATFORMS)).readonly(),
+  gcpProjects: z.array(z.string()).readonly().nullable(),
+  /** The epoch and the public k256 key of the root that it pins. */
+  rootEpoch: z.int().min(0),
+  root: z.string(),
+  wasAllowed: z.boolean(),
+  /** null once the policy has what was asked for. */
+  request: requestSchema.nullable(),
+});
+
+const appSchema = z.object({
+  id: hexText(20),
+  versions: z.array(versionSchema).readonly(),
+  /** While the revocation of all versions is asked for: its `after`, and the last version that it concerns. */
+  revocation: z.object({ after: z.int(), upTo: z.int() }).nullable(),
+});
+
+export type Version = Readonly<z.infer<typeof versionSchema>>;
+export type App = Readonly<z.infer<typeof appSchema>>;
+
+const recordFile = ({ directory }: Folder): string => join(directory, 'apps.json');
+export const appFolder = ({ directory }: Folder, name: string): string => join(directory, 'apps', name);
+export const versionFolder = (fleet: Folder, name: string, number: number): string =>
+  join(appFolder(fleet, name), String(number));
+
+/** By name. @throws CommandError USAGE */
+export function readApps(fleet: Folder): ReadonlyMap<string, App> {
+  const file = readKeptJson(recordFile(fleet), z.object({ apps: z.record(z.string(), appSchema) }));
+  return new Map(Object.entries(file?.apps ?? {}));
+}
+
+/** Adds these records, or replaces those with their names, all at once. */
+export function saveApps(fleet: Folder, apps: Iterable<readonly [string, App]>): Promise<void> {
+  return keepJson(recordFile(fleet), { apps: Object.fromEntries([...readApps(fleet), ...apps]) });
+}
+
+/**
+ * Lets `fill` write a version's files into an empty folder, and `keepAs` decide which version they are.
+ * @param keepAs returns its number. A folder of that number is replaced, since a killed command may have left it.
+ */
+export async function draftVersion<Draft>(
+  fleet: Folder,
+  name: string,
+  fill: (folder: string) => Promise<Draft>,
+  keepAs: (draft: Draft) => number | null,
+): Promise<Draft> {
+  await mkdir(appFolder(fleet, name), { recursive: true });
+  const folder = await mkdtemp(join(appFolder(fleet, name), '.draft-'));
+  try {
+    const draft = await fill(folder);
+    const number = keepAs(draft);
+    if (number === null) return draft;
+    await rm(versionFolder(fleet, name, number), { recursive: true, force: true });
+    await rename(folder, versionFolder(fleet, name, number));
+    return draft;
+  } finally {
+    await rm(folder, { recursive: true, force: true });
+  }
+}
+
+/** The id under which `dstack init` has described this Compose file for production; null if it has not. */
+export function productionIdBeside(composeFile: string): string | null {
+  const folder = dirname(composeFile);
+  const expected = readExpectIn(folder);
+  const isProduction = siteOf(readPrevious(folder), expected) === 'production';
+  return isProduction && expected.appId !== undefined ? plainHex(expected.appId) : null;
+}
+
+const enclaveTemplate = (name: string): string => readKept(join(packageFolder(), 'deploy/nitro', name));
+
+/**
+ * Writes the files from which an enclave is built, unless they exist. In agent.toml it then sets only these values, so
+ * that the operator's edits stay. Returns true if it has changed that file.
+ */
+export async function writeEnclaveFiles(
+  fleet: Folder,
+  name: string,
+  values: Readonly<Record<string, string | readonly string[]>>,
+): Promise<boolean> {
+  const at = (file: string): string => join(appFolder(fleet, name), file);
+  if (!existsSync(at('Containerfile'))) await keep(at('Containerfile'), enclaveTemplate('Containerfile'));
+  if (!existsSync(at('start'))) await keep(at('start'), enclaveTemplate('start'), 0o755);
+  const before = existsSync(at('agent.toml')) ? readKept(at('agent.toml')) : '';
+  const text = Object.entries(values).reduce(
+    (all, [key, value]) =>
+      all.replace(new RegExp(`^[ \\t]*${key}[ \\t]*=\\s*(\\[[^\\]]*\\]|.*)`, 'm'), `${key} = ${JSON.stringify(value)}`),
+    before || enclaveTemplate('agent.toml'),
+  );
+  if (text !== before) await keep(at('agent.toml'), text);
+  return text !== before;
+}

@@ -1,0 +1,249 @@
+// The machines on Google Cloud. The commands create them and set their firewall. A person keeps DNS, and deletes.
+import { lookup } from 'node:dns/promises';
+import { CommandError } from '../../../../lib/errors/command-error.js';
+import { kmsUrlsOf, serviceHosts } from '../../../shared/fleet-file/cloud-file.js';
+import type { Gcp } from '../../../shared/fleet-file/entries.js';
+import { hostOf } from '../../../shared/fleet-file/fleet-schema.js';
+import { shellWord } from '../../../shell-word.js';
+import { type Code, finding, stoppedAt } from '../../finding.js';
+import { readApps } from '../../folder/apps.js';
+import {
+  cloudConfigFile,
+  gcpImageHash,
+  removeUserConfig,
+  saveCloudConfig,
+  shipsOwnManifest,
+  withUserConfig,
+} from '../../folder/cloud-project.js';
+import { hasMark, type Machine, readMachines, saveIdentity } from '../../folder/machines.js';
+import type { Wait } from '../../policy/policy.js';
+import { refused, type Run, warn } from '../../run.js';
+import { isDown, type Replica } from '../../state/replicas.js';
+import { measurementsOf } from '../machines.js';
+import type { Identity, Machines, Presence } from '../platform.js';
+import { describeOnGcp, imageFolderOf, KEY_CHARACTERS, keyVariablesOf } from './files.js';
+import { evidenceOf, identityIn } from './identity.js';
+import { addressOf, bucketOf, type Instance, Project, regionOf, TAGS } from './project.js';
+import { dstackCloud } from './tools.js';
+
+const BOOT_MS = 180_000;
+
+interface Cloud {
+  readonly run: Run;
+  readonly gcp: Gcp;
+  readonly project: Project;
+}
+
+const forYou = (code: Code, subject: string, first: string, ...more: readonly string[]): Wait => ({
+  ...finding(code, subject, [`Waiting for you: ${first}`, ...more]),
+  who: 'you',
+});
+
+export function googleCloud(run: Run, gcp: Gcp): Machines {
+  const { fleet, say } = run;
+  const project = new Project(gcp, say);
+  const cloud = { run, gcp, project };
+  return {
+    async prepare() {
+      const zone = fleet.replicas.find((one) => one.zone !== undefined)?.zone;
+      if (zone !== undefined) await project.prepare(regionOf(zone));
+      // A killed deployment leaves the API keys there.
+      for (const { folder } of readMachines(fleet)) await removeUserConfig(folder);
+    },
+    async describe(entry, facts) {
+      await demandUnusedName(cloud, entry.name);
+      say(`Writing the deployment files of ${entry.name}.`);
+      return describeOnGcp(fleet, gcp, entry, facts);
+    },
+    identify: (machine) => identify(cloud, machine),
+    async presence({ name }) {
+      const instance = await project.instance(name);
+      return instance === undefined ? 'absent' : (await project.isOpen(instance)) ? 'open' : 'closed';
+    },
+    bringTo: (machine, wanted) => (wanted === 'absent' ? askToDelete(cloud, machine) : bringUp(cloud, machine, wanted)),
+    namesToMove: (serving) => namesToMove(cloud, serving),
+  };
+}
+
+/** The commands find a machine by its name, and ask a person to delete a retired one by it. */
+async function demandUnusedName({ run: { fleet }, project }: Cloud, name: string): Promise<void> {
+  const isOurs = readApps(fleet).has(name) || readMachines(fleet, 'retired').some((one) => one.name === name);
+  if (isOurs || (await project.instance(name)) !== undefined)
+    throw refused(
+      `a machine of the project has or had the name ${name}. Give that [[replica]] a name that you have never used`,
+    );
+}
+
+async function identify({ run }: Cloud, machine: Machine): Promise<Identity | Wait> {
+  const { name, measurement, device = null } = machine;
+  const known = { measurements: measurementsOf(machine), device };
+  if (measurement === null) run.say(`Verifying ${name}, once it has booted.`);
+  const evidence = await evidenceOf(machine, measurement === null ? BOOT_MS : 0);
+  if (evidence instanceof CommandError) {
+    if (measurement === null) return askToLook(run, machine, evidence.message);
+    warn(run, finding('NOT_CHECKED', name, `it is not known whether Google has moved ${name}: ${evidence.message}.`));
+    return known;
+  }
+  const found = await identityIn(run.fleet, machine, evidence).catch((error: unknown) => {
+    if (!(error instanceof CommandError) || error.code !== 'REFUSED') throw error;
+    throw stoppedAt('OTHER_MACHINE', name, [
+      `${name} is not verified, and so is not allowed: ${error.message}.`,
+      `Check where ${hostOf(machine.url)} leads. If the cause is PCR 0, see "Google has changed its firmware" in docs/guides/cloud.md.`,
+    ]);
+  });
+  if (measurement !== null && found.measurement !== measurement)
+    throw stoppedAt(
+      'OTHER_MACHINE',
+      name,
+      `${name} has another measurement than before. Replace its [[replica]] by one with a new name`,
+    );
+  if (found.device === device) return known;
+  await saveIdentity(machine, found, evidence);
+  run.say(
+    measurement === null
+      ? `Verified ${name}.`
+      : `Verified ${name} on a new host. It gives no keys until that host is allowed.`,
+  );
+  return { measurements: [found.measurement], device: found.device };
+}
+
+async function bringUp(cloud: Cloud, machine: Machine | Replica, wanted: Presence): Promise<Wait | null> {
+  const { run, project } = cloud;
+  const { name, url } = machine;
+  const instance = (await project.instance(name)) ?? (await deploy(cloud, machine));
+  const zone = `--zone=${instance.zone}`;
+  if (instance.status === 'TERMINATED')
+    return forYou(
+      'DOWN',
+      name,
+      `start ${name} with \`${project.command('compute', 'instances', 'start', name, zone)}\`.`,
+    );
+  const address = addressOf(instance);
+  if (address === undefined) return askToLook(run, machine, `it is ${instance.status}, and has no public address`);
+  if ((await project.reservationOf(address)) === undefined) {
+    const [reservation, region] = [`${name}-${address.replaceAll('.', '-')}`, `--region=${regionOf(instance.zone)}`];
+    await project.change('compute', 'addresses', 'create', reservation, `--addresses=${address}`, region);
+  }
+  await setOpen(cloud, instance, wanted === 'open');
+  if (!(await leadsTo(hostOf(url), [address])))
+    return forYou('NAME_NOT_POINTED', name, `point ${hostOf(url)} at ${address}.`);
+  return isDown(machine) ? askToLook(run, machine, machine.why) : null;
+}
+
+async function setOpen({ project }: Cloud, instance: Instance, isWanted: boolean): Promise<void> {
+  if ((await project.isOpen(instance)) === isWanted) return;
+  const { name, zone } = instance;
+  await project.change(
+    'compute',
+    'instances',
+    isWanted ? 'add-tags' : 'remove-tags',
+    name,
+    `--zone=${zone}`,
+    `--tags=${TAGS.open}`,
+  );
+  const changed = await project.instance(name);
+  if (changed === undefined || (await project.isOpen(changed)) !== isWanted)
+    throw refused(
+      `the main port of ${name} is still ${isWanted ? 'closed' : 'open to everybody'}, because of a firewall rule that this command has not made. Correct that rule, and repeat this command`,
+    );
+}
+
+/** Never with `--delete`, which would delete a disk with the root keys. */
+async function deploy({ run, project }: Cloud, machine: Machine): Promise<Instance> {
+  const { fleet, say } = run;
+  const { name, folder } = machine;
+  const imageFolder = imageFolderOf(fleet, name);
+  if (!machine.hasSafeDefaults || gcpImageHash(imageFolder) !== machine.osImage)
+    throw refused(
+      `the machine ${name} does not exist, and was described for another OS image than machine.os_image. Replace its [[replica]] by one with a new name, and repeat this command with --without ${name}`,
+    );
+  const secrets = Object.fromEntries(keyVariablesOf(fleet).map((variable) => [variable, apiKeyIn(variable)]));
+  await saveCloudConfig(folder, imageFolder, kmsUrlsOf(fleet));
+  await dstackCloud(folder, 'prepare');
+  if (!shipsOwnManifest(folder))
+    throw refused(
+      `this dstack-cloud would deploy other files than those of ${name}. Install the one that docs/guides/cloud.md pins`,
+    );
+  say(`Deploying ${name}${hasMark(machine, 'set-up') ? ' again, with an empty disk' : ''}.`);
+  await withUserConfig(folder, secrets, () => dstackCloud(folder, 'deploy')).finally(() => project.forget());
+  const instance = await project.instance(name);
+  if (instance === undefined) throw refused(`dstack-cloud has succeeded, but the project has no machine ${name}`);
+  say(`Deployed ${name}.`);
+  return instance;
+}
+
+function apiKeyIn(variable: string): string {
+  const key = process.env[variable] ?? '';
+  if (new RegExp(`^[${KEY_CHARACTERS}]+$`).test(key)) return key;
+  throw new CommandError(
+    'USAGE',
+    `set ${variable} to the provider's API key, which can have only letters, digits and _~=.+/-`,
+  );
+}
+
+function askToLook({ fleet }: Run, { name, folder }: Machine, why: string): Wait {
+  const logs = `DSTACK_CLOUD_CONFIG=${shellWord(cloudConfigFile(folder))} dstack-cloud -C ${shellWord(folder)} logs`;
+  return forYou(
+    'DOWN',
+    name,
+    `${name} does not answer: ${why}.`,
+    `If it has just started, wait a minute. Otherwise check that gcp.allow_from in ${fleet.path} has your address, and read \`${logs}\`.`,
+    'If that says "failed to unseal from TPM", see "Google has changed its firmware" in docs/guides/cloud.md.',
+  );
+}
+
+async function askToDelete({ gcp, project }: Cloud, { name, url }: Machine): Promise<Wait | null> {
+  const instance = await project.instance(name);
+  if (instance === undefined) return null;
+  const reservation = await project.reservationOf(addressOf(instance));
+  const commands = [
+    ['compute', 'instances', 'delete', name, `--zone=${instance.zone}`],
+    ...(reservation === undefined
+      ? []
+      : [['compute', 'addresses', 'delete', reservation, `--region=${regionOf(instance.zone)}`]]),
+    // These two have the providers' API keys.
+    ['compute', 'images', 'delete', `${name}-shared`],
+    ['storage', 'rm', `gs://${bucketOf(gcp)}/${name}-shared.tar.gz`],
+  ];
+  const lines = commands.map((words) => `  ${project.command(...words)}`);
+  return forYou(
+    'NOT_DELETED',
+    name,
+    `remove the name ${hostOf(url)}, and delete the retired machine ${name}:`,
+    ...lines,
+  );
+}
+
+/** Each name is to lead to a machine of its own, so that one machine's outage leaves applications the other. */
+async function namesToMove({ gcp, project }: Cloud, serving: readonly Machine[]): Promise<Wait | null> {
+  const found = await Promise.all(
+    serving.map(async ({ name }) => ({ name, address: addressOf(await project.instance(name)) })),
+  );
+  const free = found.flatMap(({ name, address }) => (address === undefined ? [] : [{ name, address }]));
+  const all = [...free];
+  const unmoved: string[] = [];
+  for (const host of serviceHosts(gcp)) {
+    const candidates = free.length > 0 ? free : all;
+    const shown = await addressesOf(host);
+    const isOurs = shown.every((address) => all.some((one) => one.address === address));
+    const at = candidates.findIndex(({ address }) => shown.includes(address));
+    if (at < 0 || !isOurs) unmoved.push(host);
+    else if (candidates === free) free.splice(at, 1);
+  }
+  if (unmoved.length === 0 || all.length === 0) return null;
+  const moves = unmoved.map((host, index) => {
+    const target = free[index] ?? all[0];
+    return `${host} at ${target?.address}, which is ${target?.name}`;
+  });
+  return forYou('NAME_NOT_POINTED', '', `point ${moves.join(', and ')}.`);
+}
+
+async function addressesOf(host: string): Promise<string[]> {
+  const found = await lookup(host, { all: true, family: 4 }).catch(() => []);
+  return found.map(({ address }) => address);
+}
+
+async function leadsTo(host: string, addresses: readonly string[]): Promise<boolean> {
+  const shown = await addressesOf(host);
+  return shown.length > 0 && shown.every((address) => addresses.includes(address));
+}

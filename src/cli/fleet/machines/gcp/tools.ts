@@ -1,0 +1,44 @@
+// Runs the operator's `gcloud` and `dstack-cloud`, which have the login. Their arguments hold no secrets.
+import { execFile } from 'node:child_process';
+import { promisify } from 'node:util';
+import type { z } from 'zod';
+import { parseIfJson } from '../../../../lib/encoding/json-limits.js';
+import { CommandError } from '../../../../lib/errors/command-error.js';
+import { cloudConfigFile } from '../../folder/cloud-project.js';
+
+/** The first deployment uploads the OS image. */
+const TIMEOUT_MS = { gcloud: 300_000, 'dstack-cloud': 3_600_000 };
+const SHOWN_LINES = 12;
+
+/** @throws CommandError USAGE if it is not installed, and UNAVAILABLE if it fails */
+async function output(program: keyof typeof TIMEOUT_MS, args: readonly string[], env = process.env): Promise<string> {
+  try {
+    const options = { env, timeout: TIMEOUT_MS[program], maxBuffer: 2 ** 26 };
+    return (await promisify(execFile)(program, args, options)).stdout;
+  } catch (error) {
+    const { code, stderr = '' } = error as NodeJS.ErrnoException & { readonly stderr?: string };
+    if (code === 'ENOENT')
+      throw new CommandError(
+        'USAGE',
+        `${program} is not installed: see "Prepare the workstation" in docs/guides/cloud.md`,
+      );
+    const said = stderr.trim().split('\n').slice(-SHOWN_LINES);
+    throw new CommandError('UNAVAILABLE', [`\`${program} ${args.join(' ')}\` has failed:`, ...said].join('\n'));
+  }
+}
+
+export const gcloud = (args: readonly string[]): Promise<string> =>
+  output('gcloud', [...args, '--quiet', '--format=json']);
+
+export async function askGcloud<T>(schema: z.ZodType<T>, args: readonly string[]): Promise<T> {
+  const { data } = schema.safeParse(parseIfJson(await gcloud(args)));
+  if (data !== undefined) return data;
+  throw new CommandError('UNAVAILABLE', `\`gcloud ${args.join(' ')}\` has printed something unexpected`);
+}
+
+export async function dstackCloud(folder: string, command: 'prepare' | 'deploy'): Promise<void> {
+  await output('dstack-cloud', ['-C', folder, command], {
+    ...process.env,
+    DSTACK_CLOUD_CONFIG: cloudConfigFile(folder),
+  });
+}

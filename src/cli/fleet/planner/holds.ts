@@ -1,0 +1,136 @@
+// Words the planner's reasons for going no further.
+import { newestServed } from '../../shared/fleet-folder/roots.js';
+import { shellWord } from '../../shell-word.js';
+import { about, APPLY, type Finding, finding, PersonMustAct, Stopped } from '../finding.js';
+import { folderOfBackup, lastBackup } from '../folder/backups.js';
+import { judge } from '../judge/judge.js';
+import { outdatedFindings } from '../judge/machines.js';
+import { isReplacingRoot } from '../leak/open-leak.js';
+import { noLongerAllowed } from '../machines/allowance.js';
+import { ADOPT } from '../machines/first-root.js';
+import { noSourceAmong } from '../machines/handover.js';
+import { changedUrlAdvice, measurementsOf } from '../machines/machines.js';
+import { isOnChain } from '../policy/by-hand.js';
+import { refused, type Run } from '../run.js';
+import { demand, stopFor, WORKING_FLEET_FACTS } from '../state/demand.js';
+import type { Picture } from '../state/picture.js';
+import { lacksKeys, onboardUrl } from '../state/replicas.js';
+import type { Hold } from './situation.js';
+
+/** Returns the error with which the command ends. A PersonMustAct gets the plan's waits too. */
+export async function errorFor(run: Run, picture: Picture, reason: Hold): Promise<Error> {
+  const { fleet } = run;
+  const forYou = (...found: Parameters<typeof finding>): Error => new PersonMustAct(finding(...found));
+  switch (reason.hold) {
+    case 'second-root':
+      return refused(
+        `no second root is made, since the policy or the machines show that a KMS exists. ${ADOPT}.`,
+        `If the policy only lists the machine of an earlier attempt that made no root keys, have the host delete that VM, and remove its measurement with \`dstack ${isOnChain(fleet) ? 'chain revoke' : 'policy revoke-kms'}\`.`,
+      );
+    case 'unreadable-policy':
+      return refused(
+        'no root is made, since the policy has a mistake and so does not show whether a KMS exists. Correct the policy, and repeat this command:',
+        ...(picture.store?.problems ?? []).map((problem) => `${fleet.policy}: ${problem}`),
+      );
+    case 'has-application':
+      return refused(
+        `no root is made, since the policy has an application, to which a second root would give other keys. ${ADOPT}.`,
+        'If there never was a root, take the applications out of the policy, and allow them once this command has made one.',
+      );
+    case 'no-replica':
+      return forYou('TOO_FEW_REPLICAS', '', `Add a [[replica]] to ${fleet.path}.`);
+    case 'unverified-root': {
+      // Only `apply` adopts a root, and it refuses while a leaked root is being replaced.
+      const orAdopt = isReplacingRoot(picture.leak)
+        ? ''
+        : `, or name that root's verified certificate in root_ca in ${fleet.path}`;
+      return refused(
+        `root epoch ${reason.epoch} of the policy was not verified here: use the newest copy of this folder${orAdopt}`,
+      );
+    }
+    case 'no-longer-allowed':
+      return noLongerAllowed(fleet, reason.machine);
+    case 'faults':
+      return stopFor(picture, reason.findings);
+    case 'differences':
+      return new PersonMustAct(...reason.findings);
+    case 'no-source':
+      return noSourceAmong(picture, [...picture.replicas, ...picture.leaving]);
+    case 'needs-holders':
+      return new PersonMustAct(...askHolders(picture));
+    case 'one-copy':
+      return forYou(
+        'NO_BACKUP',
+        '',
+        `Waiting for you: no version is allowed while the root has no second copy. Start the replicas, or add holders or a replica to ${fleet.path}. Then run \`${APPLY}\`.`,
+        APPLY,
+      );
+    case 'set-up-open':
+      return forYou(
+        'NEXT_COMMAND',
+        '',
+        `Waiting for you: the first version follows the set-up of every replica. Run \`${APPLY}\`.`,
+        APPLY,
+      );
+    case 'too-few-to-retire':
+      return tooFewToRetire(picture);
+    case 'outdated':
+      return askToReplace(run, picture);
+  }
+}
+
+function askHolders(picture: Picture): Finding[] {
+  const { fleet, replicas, roots } = picture;
+  const lost = judge(picture).filter(({ code }) => code === 'KEYS_LOST');
+  const target = replicas.filter(lacksKeys).find(({ name }) => name === lost[0]?.subject);
+  const [measurement, second] = target === undefined ? [] : measurementsOf(target);
+  // Only the host knows which of two measurements a machine has.
+  if (target === undefined || second !== undefined) return lost;
+  const backup = lastBackup(fleet);
+  const options = [
+    `--backup backup.json --identity <their key> --measurement ${measurement}`,
+    `--expected-root ${roots[Math.max(0, newestServed(fleet))]?.k256_pubkey}`,
+    ...(target.zone === undefined ? [] : [`--gcp-project ${fleet.gcp?.number}`]),
+  ];
+  const text = [
+    `Waiting for ${fleet.config.backup?.threshold ?? 'the'} holders: each runs this with their copy of ${backup === null ? 'the newest backup' : shellWord(folderOfBackup(backup))}:`,
+    `  dstack kms restore ${onboardUrl(target).host} ${options.join(' ')}`,
+  ];
+  return [...lost, finding('NOTE', '', text)];
+}
+
+function tooFewToRetire(picture: Picture): Stopped {
+  const { fleet, replicas, machines } = picture;
+  const leaving = machines.find(({ name }) => !fleet.replicas.some((one) => one.name === name));
+  const findings = [
+    ...(replicas.length < 2 ? [finding('TOO_FEW_REPLICAS', '', `Add replicas to ${fleet.path}.`)] : []),
+    ...about(judge(picture), 'reach', 'policy', 'roots', 'health'),
+  ];
+  return new Stopped(
+    'REFUSED',
+    findings,
+    `${leaving?.name} is not retired until two other replicas are ready and hold every root:`,
+  );
+}
+
+/** Asks first for the successors of the outdated machines, and then, once those work, for their removal. */
+async function askToReplace(run: Run, { fleet, outdated, machines }: Picture): Promise<PersonMustAct> {
+  const findings = [...outdatedFindings(fleet, outdated)];
+  // An adopted machine with another url must be adopted again instead.
+  const toAdoptAgain = findings.flatMap((found) => {
+    const machine = machines.find(({ name }) => name === found.subject);
+    const text = machine && changedUrlAdvice(machine, outdated.get(machine.name) ?? []);
+    return text ? [{ ...found, text }] : [];
+  });
+  if (toAdoptAgain.length > 0) return new PersonMustAct(...toAdoptAgain);
+  if (findings[0]?.code === 'OUTDATED')
+    return new PersonMustAct(
+      ...findings,
+      finding('NOTE', '', `Add new replicas to ${fleet.path}, and repeat this command.`),
+    );
+  const withoutOutdated = { ...run, without: [...run.without, ...outdated.keys()] };
+  const { replicas } = await demand(withoutOutdated, WORKING_FLEET_FACTS, 'the new replicas cannot take over yet:');
+  const addresses = `Give all applications the addresses ${replicas.map(({ url }) => url).join(', ')}. Then remove`;
+  const advice = `${fleet.gcp === null ? addresses : 'Remove'} the old replicas from ${fleet.path}, and repeat this command.`;
+  return new PersonMustAct(...findings, finding('NOTE', '', advice));
+}

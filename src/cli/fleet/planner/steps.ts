@@ -1,0 +1,85 @@
+// Takes one step of a plan.
+import { isDeepStrictEqual } from 'node:util';
+import { backUpFromAny, confirmLastBackup } from '../backup/backup.js';
+import { PersonMustAct } from '../finding.js';
+import { recordsOf } from '../../shared/fleet-folder/records.js';
+import { isReplacingRoot } from '../leak/open-leak.js';
+import { adopt } from '../machines/adoption.js';
+import { bootstrap } from '../machines/first-root.js';
+import { closeHandoverWindows, join, spreadRoots } from '../machines/handover.js';
+import { deviceOf, measurementsOf } from '../machines/machines.js';
+import { describeAll } from '../machines/new-machines.js';
+import type { Machines } from '../machines/platform.js';
+import { demandNoLockout } from '../machines/replacement.js';
+import { retire } from '../machines/retire.js';
+import { proposeChange } from '../policy/change-policy.js';
+import type { Wait } from '../policy/policy.js';
+import type { Run } from '../run.js';
+import { demandWorkingFleet } from '../state/demand.js';
+import type { Picture } from '../state/picture.js';
+import { answersOnAdminPort } from '../state/replicas.js';
+import type { Step } from './situation.js';
+
+export interface Outcome {
+  readonly waits: readonly Wait[];
+  /** The part that it may have changed, and that must therefore be read again. */
+  readonly changed: 'nothing' | 'folder' | 'replicas';
+  /** A newer picture, if it has made one. */
+  readonly picture?: Picture;
+}
+
+const outcome = (changed: Outcome['changed'], ...waits: readonly (Wait | null)[]): Outcome => ({
+  changed,
+  waits: waits.filter((wait) => wait !== null),
+});
+
+export async function take(run: Run, platform: Machines, picture: Picture, step: Step): Promise<Outcome> {
+  const { fleet } = run;
+  switch (step.step) {
+    case 'prepare':
+      return platform.prepare().then(() => outcome('folder'));
+    case 'check-lockouts':
+      return demandNoLockout(run).then(() => outcome('nothing'));
+    case 'adopt':
+      return adopt(run, step.entry).then(() => outcome('replicas'));
+    case 'describe': {
+      const { leak } = recordsOf(fleet);
+      await describeAll(run, platform, step.entries, isReplacingRoot(leak) ? leak?.rootEpoch : 0);
+      return outcome('replicas');
+    }
+    case 'bring':
+      return outcome('folder', await platform.bringTo(step.machine, step.to));
+    case 'identify': {
+      const found = await platform.identify(step.machine);
+      if ('who' in found) return outcome('nothing', found);
+      const before = { measurements: measurementsOf(step.machine), device: deviceOf(fleet, step.machine) };
+      return outcome(isDeepStrictEqual(found, before) ? 'nothing' : 'replicas');
+    }
+    case 'change':
+      return outcome(step.change.edits.length > 0 ? 'replicas' : 'folder', await proposeChange(run, step.change));
+    case 'bootstrap':
+      return bootstrap(run, step.machine).then(() => outcome('replicas'));
+    case 'close-windows':
+      return closeHandoverWindows(run, step.machines).then(() => outcome('replicas'));
+    case 'join':
+      return join(run, step.machine, step.sources).then(() => outcome('replicas'));
+    case 'fetch':
+      return spreadRoots(run, step.machines, step.sources).then(() => outcome('replicas'));
+    case 'show-backup':
+      return confirmLastBackup(run, picture.replicas.filter(answersOnAdminPort)).then(() => outcome('replicas'));
+    case 'back-up':
+      run.say(await backUpFromAny(run, picture));
+      return outcome('replicas');
+    case 'check-names':
+      return outcome('nothing', await platform.namesToMove(step.machines));
+    case 'retire':
+      return outcome('replicas', ...(await retire(run, picture, step.machines).catch(asWaits)));
+    case 'confirm':
+      return { ...outcome('folder'), picture: await demandWorkingFleet(run) };
+  }
+}
+
+function asWaits(error: unknown): Wait[] {
+  if (!(error instanceof PersonMustAct)) throw error;
+  return error.findings.map((found) => ({ who: 'you', ...found }));
+}
