@@ -11,7 +11,7 @@ import { configCommand } from './config/definition.js';
 import { devCommand } from './dev/definition.js';
 import { doctorCommand } from './doctor/definition.js';
 import { envCommand } from './env/definition.js';
-import { askFleet, fleetCommand } from './fleet/definition.js';
+import { askFleet, askFolder, fleetCommand } from './fleet/definition.js';
 import { initCommand } from './init/definition.js';
 import { getKeyCommand, getKeysCommand } from './kms-client/definition.js';
 import { kmsCommand } from './kms/definition.js';
@@ -54,7 +54,7 @@ export function createProgram(): Command {
     .addCommand(kmsCommand())
     .addCommand(fleetCommand())
     .addCommand(policyCommand(askFleet))
-    .addCommand(chainCommand())
+    .addCommand(chainCommand(askFolder))
     .addCommand(auditCommand())
     .addCommand(agentCommand())
     .addCommand(relayCommand())

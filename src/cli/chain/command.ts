@@ -9,7 +9,7 @@ import { listAllowed } from './allowed-entries.js';
 import { isApplication, registerApp, revokeApp } from './application.js';
 import { cancelAdditions, cancelRoot } from './cancellations.js';
 import type { EventReader } from './event-reader.js';
-import { readSafeFile } from './explain.js';
+import { type AskFolder, readSafeFile } from './explain.js';
 import { type Inputs, readInputs } from './inputs.js';
 import { NO_IMPLEMENTATION, registerImplementation } from './new-application.js';
 import { RATE_LIMIT_MS } from './newest-plan.js';
@@ -31,6 +31,7 @@ export async function runChainCommand(
   options: ChainOptions,
   environment: NodeJS.ProcessEnv,
   progress?: ProgressOutput,
+  askFolder?: AskFolder,
 ): Promise<CommandResult> {
   const inputs = await readInputs(action, options, environment);
   const batch = options.explain === undefined ? null : await readSafeFile(options.explain);
@@ -39,7 +40,11 @@ export async function runChainCommand(
     const review = action === 'check' && batch === null ? await reviewChain(chain) : null;
     return atNewestBlock(chain, async (view, findNewer) => {
       const plan = new Plan(view, chain.quorum, events, options.appId);
-      if (batch !== null) return kmsRows(plan).then(() => reportOnFile(plan, batch));
+      if (batch !== null) {
+        await kmsRows(plan);
+        const accountant = inputs.fleetFile === null ? null : await askFolder?.(inputs.fleetFile, plan);
+        return reportOnFile(plan, batch, accountant ?? null);
+      }
       plan.newer = await findNewer();
       if (review !== null) plan.note('ok', 'contract', review.summary);
       for (const warning of review?.warnings ?? []) plan.note('warning', 'endpoint', warning);

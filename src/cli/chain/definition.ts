@@ -2,6 +2,7 @@ import { Command, Option } from 'commander';
 import { chainAddress as address, chainBytes as bytes, several, wholeNumber } from '../option-values.js';
 import { addRootEvidenceOptions } from '../online-options.js';
 import { printOnTerminal } from '../terminal-io.js';
+import type { AskFolder } from './explain.js';
 import type { ChainAction, ChainOptions } from './options.js';
 
 const HELP = `
@@ -12,14 +13,21 @@ Exit status: 0 done, 1 something failed (check: or is missing or pending), 2 use
 
 const hashes = (text: string, before: readonly string[] = []) => [...new Set([...before, bytes(32)(text)])];
 
-export function chainCommand(): Command {
+export function chainCommand(askFolder?: AskFolder): Command {
   return new Command('chain')
     .description('the policy contracts: what is missing, and the transactions to send')
     .addCommand(
       addRootEvidenceOptions(
         withAdditions(
-          subcommand('check', 'check endpoints, owners, root keys and the given entries, and list the waiting changes'),
-        ).option('--explain <file>', "only say what this file with a Safe's transactions would do"),
+          subcommand(
+            'check',
+            'check endpoints, owners, root keys and the given entries, and list the waiting changes',
+            askFolder,
+          ),
+        ).option(
+          '--explain <file>',
+          "only say what this file with a Safe's transactions would do. In a fleet's folder, also verify and name its values",
+        ),
       ),
     )
     .addCommand(
@@ -39,7 +47,7 @@ export function chainCommand(): Command {
     );
 }
 
-function subcommand(action: ChainAction, description: string): Command {
+function subcommand(action: ChainAction, description: string, askFolder?: AskFolder): Command {
   return new Command(action)
     .description(description)
     .addOption(
@@ -70,7 +78,9 @@ function subcommand(action: ChainAction, description: string): Command {
     .addHelpText('after', HELP)
     .action(async (options: ChainOptions) => {
       const { runChainCommand } = await import('./command.js');
-      await printOnTerminal(options.json === true, () => runChainCommand(action, options, process.env));
+      await printOnTerminal(options.json === true, () =>
+        runChainCommand(action, options, process.env, undefined, askFolder),
+      );
     });
 }
 

@@ -8,6 +8,7 @@ import { terminalIo } from '../terminal-io.js';
 import type { CallWords } from './call-words.js';
 import { type Change, describeCall, describeCalls, type Scope, targetOf, utc } from './describe.js';
 import { argumentsOf, type RawCall } from './known-calls.js';
+import type { Plan } from './plan.js';
 import { MAX_BATCH_BYTES, readBatch, type SafeFile } from './safe-batch.js';
 import { CANCEL, idOf, type OperationState, proposalIn, stateOf, type Timelocks } from './timelock.js';
 import type { Role } from './transactions.js';
@@ -18,6 +19,18 @@ export interface Explanation extends CallWords {
   readonly operation: Hex | null;
   readonly changes: readonly Change[];
 }
+
+/** Says what one value of a call is, or that a fleet's folder does not account for it. */
+export interface Account {
+  readonly status: 'ok' | 'warning' | 'failed';
+  readonly says: string;
+}
+
+/** Gives the accounts of a call that was understood. */
+export type Accountant = (call: Pick<RawCall, 'to' | 'data'>) => Promise<readonly Account[]>;
+
+/** Opens the folder of this fleet.toml. */
+export type AskFolder = (file: string, plan: Plan) => Promise<Accountant>;
 
 /** @throws CommandError USAGE */
 export async function readSafeFile(path: string): Promise<SafeFile> {

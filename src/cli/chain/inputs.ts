@@ -1,5 +1,5 @@
 import { X509Certificate } from 'node:crypto';
-import { globSync, readFileSync } from 'node:fs';
+import { existsSync, globSync, readFileSync } from 'node:fs';
 import { join } from 'node:path';
 import { publicKeysInPem } from '../../attestation/forms/certificate.js';
 import type { ChainConfig } from '../../kms/config/chain-config.js';
@@ -27,6 +27,7 @@ import { attestationIn } from '../shared/evidence/listed-maker.js';
 import { TRUST_OPTIONS } from '../shared/evidence/root-options.js';
 import { borrowKmsConfig, shellSystem } from '../shared/development/system-file.js';
 
+const FLEET_FILE = 'fleet.toml';
 const NO_CHAIN = 'give --config, or --contract, --chain-id and --rpc-url';
 
 export interface Inputs {
@@ -37,6 +38,8 @@ export interface Inputs {
   readonly servedImages: () => Promise<readonly Hex[] | null>;
   readonly history: () => Promise<KeyHistory>;
   readonly roots: GivenRoots | null;
+  /** null unless a fleet.toml names the chain. */
+  readonly fleetFile: string | null;
 }
 
 /** @throws CommandError USAGE */
@@ -48,9 +51,15 @@ export async function readInputs(
   const mistake = usageMistake(action, options);
   if (mistake !== null) throw new CommandError('USAGE', mistake);
   try {
-    const file = options.config ?? developmentConfig(options);
+    const file = options.config ?? defaultConfig(options);
     const roots = options.roots === undefined ? null : { ...(await readRoots(options.roots)), config: file };
-    const withoutKms = { localCa: null, servedImages: async () => null, history: async () => NO_HISTORY, roots };
+    const withoutKms = {
+      localCa: null,
+      servedImages: async () => null,
+      history: async () => NO_HISTORY,
+      roots,
+      fleetFile: null,
+    };
     if (file === null) return { ...withoutKms, config: fromOptions(options, environment) };
     const document = readKmsConfig(file);
     const isFleet = valueAt(document.value, 'settings') !== undefined;
@@ -61,19 +70,21 @@ export async function readInputs(
     if (fleet !== null) {
       const copies = globSync('audit/*', { cwd: fleet.directory }).map((copy) => join(fleet.directory, copy));
       const servedImages = async () => (copies.length === 0 ? null : imagesIn(...copies));
-      return { ...withoutKms, config: authApi, servedImages };
+      return { ...withoutKms, config: authApi, servedImages, fleetFile: file };
     }
     const logs = audit.directory || join(keyringDir ?? certDir, 'audit');
     const [servedImages, history] = [() => imagesIn(logs), () => keyHistory(logs, { readOnly: true })];
-    return { config: authApi, localCa: await localCa(certDir, keyringDir), servedImages, history, roots };
+    return { ...withoutKms, config: authApi, localCa: await localCa(certDir, keyringDir), servedImages, history };
   } catch (error) {
     throw new CommandError('USAGE', messageChain(error));
   }
 }
 
 /** Only where no option says anything about a chain. */
-function developmentConfig({ rpcUrl, contract, chainId, blockTag }: ChainOptions): string | null {
-  const system = (rpcUrl ?? contract ?? chainId ?? blockTag) === undefined ? shellSystem() : null;
+function defaultConfig({ rpcUrl, contract, chainId, blockTag, explain }: ChainOptions): string | null {
+  if ((rpcUrl ?? contract ?? chainId ?? blockTag) !== undefined) return null;
+  if (explain !== undefined && existsSync(FLEET_FILE)) return FLEET_FILE;
+  const system = shellSystem();
   if (system === null) return null;
   if (system.chainUrl !== undefined) return borrowKmsConfig();
   throw new Error(`${NO_CHAIN}. This dstack dev runs without --chain, and \`dstack policy list\` shows its policy`);

@@ -8,7 +8,7 @@ import type { AllowedEntries } from './allowed-entries.js';
 import type { Concern } from './call-words.js';
 import { castScript } from './cast-script.js';
 import { describeWaiting, type WaitingChange } from './describe.js';
-import { explainCall } from './explain.js';
+import { type Account, type Accountant, explainCall, type Explanation } from './explain.js';
 import { inParallel } from './in-parallel.js';
 import { checkMultiSend } from './multi-send.js';
 import { vetoOf } from './operations.js';
@@ -193,15 +193,19 @@ function commandId(action: ChainAction, { view: { config } }: Plan, options: Cha
   return keccak(JSON.stringify([action === 'revoke', config.chainId, config.kmsContract, words.toSorted()]));
 }
 
-/** The status is 1 unless the file is for this chain and every call in it was understood. */
+/**
+ * The status is 1 unless the file is for this chain and every call in it was understood.
+ * @param accountant that of a fleet's folder, which must then also account for every value that is not being revoked
+ */
 export async function reportOnFile(
   plan: Plan,
   { chainId: fileChain, calls, delegates }: SafeFile,
+  accountant: Accountant | null,
 ): Promise<CommandResult> {
   const { chainId } = plan.view.config;
   for (const delegate of new Set(delegates)) await checkMultiSend(plan, delegate);
   const explained = await inParallel(calls.entries(), ([index, call]) =>
-    explainCall(plan.scope, plan.timelocks, call, calls.slice(0, index)),
+    explainCall(plan.scope, plan.timelocks, call, calls.slice(0, index)).then((one) => withAccounts(one, accountant)),
   );
   if (fileChain !== BigInt(chainId))
     plan.note(
@@ -212,18 +216,37 @@ export async function reportOnFile(
   // The changes of a cancelled operation are not made, so an unknown one is no reason to keep it.
   const rows = explained.flatMap(({ role, says, concern, changes }, index) => [
     [STATUS[concern], `${index + 1}.`, `${says}${changes.length === 0 ? '' : ':'}`],
-    ...changes.map((change) => [role === 'cancel' ? '' : STATUS[change.concern], '', `- ${change.says}`]),
+    ...changes.flatMap((change) => [
+      [role === 'cancel' ? '' : STATUS[change.concern], '', `- ${change.says}`],
+      ...(change.accounts ?? []).map((account) => [role === 'cancel' ? '' : account.status, '', `  ${account.says}`]),
+    ]),
   ]);
   const all = [...plan.findings.map(({ status, subject, says }) => [status, subject, says]), ...rows];
   const ok = !all.some(([status]) => status === STATUS.unknown);
-  const verdict = ok
-    ? 'Every call was understood. Compare each value with one that you have got yourself.'
-    : 'Do not sign this file until somebody has explained each line that says "failed".';
+  const understood =
+    accountant === null
+      ? 'Every call was understood. Compare each value with one that you have got yourself.'
+      : 'Every call was understood, and this folder accounts for all that it allows. Read the files that are named above, since whoever gave you the folder has chosen them.';
+  const verdict = ok ? understood : 'Do not sign this file until somebody has explained each line that says "failed".';
   return {
     text: [...comments(all), `# ${verdict}`],
     json: { ok, chainId, checks: plan.findings, explained },
     status: ok ? 0 : 1,
   };
+}
+
+type Accounted = Explanation['changes'][number] & { readonly accounts?: readonly Account[] };
+
+async function withAccounts(
+  explanation: Explanation,
+  accountant: Accountant | null,
+): Promise<Omit<Explanation, 'changes'> & { readonly changes: readonly Accounted[] }> {
+  if (accountant === null) return explanation;
+  const changes = await inParallel(explanation.changes, async (change) => ({
+    ...change,
+    accounts: change.concern === 'unknown' ? [] : await accountant(change),
+  }));
+  return { ...explanation, changes };
 }
 
 function comments(rows: readonly (readonly string[])[]): readonly string[] {

@@ -142,10 +142,15 @@ export async function activateNewRoot(
   own: Roots,
 ): Promise<void> {
   if (epoch !== current + 1n) throw new CommandError('REFUSED', `only root epoch ${current + 1n} can be activated`);
-  const [, , , before] = await plan.view.head.read(contract, KMS.rootEpoch(current));
+  plan.add('owner', contract, ACTIVATE_ROOT, epoch, await hashOfRoot(plan, epoch, own));
+}
+
+/** The hash that the contract gives these keys as this root epoch. The epoch before it must be registered. */
+export async function hashOfRoot({ view }: Plan, epoch: bigint, own: Roots): Promise<Hex> {
+  const [, , , before] = await view.head.read(view.config.kmsContract, KMS.rootEpoch(epoch - 1n));
   const bytes = (value: Hex): Buffer => Buffer.from(value.slice(2), 'hex');
   const hash = keccak256(Buffer.concat([bytes(before), keccak256(bytes(own.ca)), keccak256(bytes(own.k256))]));
-  plan.add('owner', contract, ACTIVATE_ROOT, epoch, `0x${hex(hash)}`);
+  return `0x${hex(hash)}`;
 }
 
 export function warnOfStranded(plan: Plan, { apps, extent }: KeyHistory): void {

@@ -1,5 +1,6 @@
 // The options and help texts of `dstack fleet`. The code of a command is loaded only when that command runs.
 import { Command, Option } from 'commander';
+import type { AskFolder } from '../chain/explain.js';
 import { epochArgument, oneHexArgument, several } from '../option-values.js';
 import type { AskFleet } from '../policy/confirmation.js';
 import type { RotateOptions } from './commands.js';
@@ -12,6 +13,9 @@ const EXIT_STATUS_OF_REPORT =
 
 export const askFleet: AskFleet = async (file, place) =>
   (await import('./policy/replicas-behind.js')).replicasBehind(file, place);
+
+export const askFolder: AskFolder = async (file, plan) =>
+  (await import('./policy/call-accounts.js')).accountantOf(file, plan);
 
 export function fleetCommand(): Command {
   const rotate = subcommand('rotate', 'prepare and activate the next root, or give one application new keys')

@@ -80,10 +80,15 @@ export async function presentVersion(
   return { ...(earlier ?? own), ...facts };
 }
 
+/** One hash stands for an enclave's version and for its OS image. */
+export async function enclaveHash(file: string): Promise<string> {
+  return String(Reflect.get(Object((await measureEnclave(file)).json), 'os_image_hash'));
+}
+
 async function describeEnclave(fleet: FleetFile, { name, file }: AppEntry): Promise<Facts> {
   if (!namedFileExists(file))
     throw refused(`${file} does not exist. Build it from ${appFolder(fleet, name)}, as docs/guides/cloud.md shows`);
-  const hash = String(Reflect.get(Object((await measureEnclave(file)).json), 'os_image_hash'));
+  const hash = await enclaveHash(file);
   // An enclave chooses its id, so it would get the keys of each application that lists its image.
   for (const [other, { versions }] of readApps(fleet))
     if (other !== name && versions.some(({ composeHash }) => composeHash === hash))

@@ -6,11 +6,13 @@ import { dirname, join } from 'node:path';
 import { z } from 'zod';
 import { PLATFORMS } from '../../../attestation/tee-variant.js';
 import { hexText } from '../../../lib/config/values.js';
+import { decodeExactText } from '../../../lib/encoding/text.js';
 import { packageFolder } from '../../../lib/files/build-version.js';
 import { keep, keepJson, readKept, readKeptJson } from '../../shared/fleet-folder/disk.js';
 import type { Folder } from '../../shared/fleet-folder/paths.js';
 import { readPrevious } from '../../shared/project/manifest.js';
-import { plainHex, readExpectIn } from '../../shared/project/project.js';
+import { APP_COMPOSE, plainHex, readExpectIn } from '../../shared/project/project.js';
+import { readSettings } from '../../shared/project/settings.js';
 import { siteOf } from '../../shared/project/site.js';
 
 /** `after` is the number of the last change before the request, so that only a later cancellation ends it. */
@@ -50,6 +52,16 @@ export function readApps(fleet: Folder): ReadonlyMap<string, App> {
   const file = readKeptJson(recordFile(fleet), z.object({ apps: z.record(z.string(), appSchema) }));
   return new Map(Object.entries(file?.apps ?? {}));
 }
+
+/** The app-compose.json of a workload's version; null if the folder has none, as for an enclave. */
+export function readManifestOf(fleet: Folder, name: string, number: number): Uint8Array | null {
+  const path = join(versionFolder(fleet, name, number), APP_COMPOSE);
+  return existsSync(path) ? Buffer.from(readKept(path, decodeExactText)) : null;
+}
+
+/** The OS images that the dstack-app.toml beside this Compose file names. */
+export const osImagesBeside = (composeFile: string): readonly string[] =>
+  readSettings(dirname(composeFile)).production.os_images ?? [];
 
 /** Adds these records, or replaces those with their names, all at once. */
 export function saveApps(fleet: Folder, apps: Iterable<readonly [string, App]>): Promise<void> {

@@ -8,6 +8,7 @@ import { batchText } from '../../chain/safe-batch.js';
 import { executionOf, idOf, schedulingOf, stateOf } from '../../chain/timelock.js';
 import type { Role, Transaction } from '../../chain/transactions.js';
 import type { FleetFile } from '../../shared/fleet-file/fleet-file.js';
+import { HERE } from '../../shared/fleet-folder/paths.js';
 import { shellWord } from '../../shell-word.js';
 import { finding } from '../finding.js';
 import { changeFile, type ChangeRecord, hasChangeFile, saveChangeFiles } from '../folder/changes.js';
@@ -94,8 +95,9 @@ export async function waitFor(plan: Plan, fleet: FleetFile, record: ChangeRecord
   const delay = record.form === 'operation' ? ((await plan.timelocks.at(record.owner))?.delay ?? 0n) : 0n;
   const effect =
     fate === 'unsent' && delay > 0n ? `starts the delay of ${durationInWords(Number(delay))}` : 'makes the change';
-  const check = `dstack chain check --explain ${shellWord(file)} --config ${shellWord(fleet.path)}`;
-  return wait('signers', `Waiting for the signers: ${sending}, which ${effect}.\nEach first reads \`${check}\`.`);
+  const config = /[\\/]fleet\.toml$/.test(fleet.path) ? '' : ' --config <the fleet file>';
+  const check = `\`dstack chain check --explain ${changeFile(HERE, number)}${config}\` in a copy of this folder without secrets/`;
+  return wait('signers', `Waiting for the signers: ${sending}, which ${effect}.\nEach first runs ${check}.`);
 }
 
 /** One wait for several changes. It is for a person if any is, and otherwise ends with the earliest. */
