@@ -21,7 +21,7 @@ export function fleetCommand(): Command {
   const rotate = subcommand('rotate', 'prepare and activate the next root, or give one application new keys')
     .option('--activate', 'make the prepared root the current one', false)
     .option('--leaked', 'the keys so far have leaked. A root is then made on new machines', false)
-    .option('--revoke', 'end the steps after a leak: revoke every version that had the leaked root', false)
+    .option('--revoke', 'end the steps after a leak: bar every version that had the leaked root for good', false)
     .addOption(
       new Option('--app <hex>', 'the application, in place of the root')
         .argParser(oneHexArgument(20))

@@ -20,7 +20,7 @@ import { startPractice } from './practice.js';
 import { Workloads } from './workloads.js';
 
 /** A KMS refuses a chain whose newest block is far from its own time, so the tests pass only short delays. */
-export const DELAY_SECONDS = 20;
+export const DELAY_SECONDS = 5;
 
 /** Call it at the top of a test file. The fleet file has the replicas a and b, and the application web. */
 export async function startFleetOnChain() {
@@ -48,7 +48,19 @@ export async function startFleetOnChain() {
     await governance.importFile(join(directory, 'changes', `${number}.json`));
     await sleep(1_100);
   }
+  /** A KMS sees new blocks only as its allowance of requests permits, so the operator repeats the command. */
+  async function finish(command: string): Promise<string> {
+    let result = await operator.start(command);
+    for (let repeats = 0; repeats < 8 && /not in force yet|is not ready/.test(result.text); repeats++) {
+      if (result.status === 0) break;
+      await sleep(2_000);
+      result = await operator.start(command);
+    }
+    expect(result.status, result.text).toBe(0);
+    return result.text;
+  }
   return {
+    finish,
     practice,
     node,
     governance,
@@ -69,6 +81,24 @@ export async function startFleetOnChain() {
       return promise.finally(() => rmSync(cwd, { recursive: true }));
     },
 
+    /** Takes the fleet to two replicas and the contract of web, in changes 1 and 2. */
+    async setUp(): Promise<void> {
+      for (const [index, name] of ['a', 'b'].entries()) {
+        await operator.run('apply', 4);
+        await importFile(index + 1);
+        await practice.deploy(name);
+      }
+      await finish('apply');
+    },
+
+    /** Sends the scheduling of a change whose file is written, waits for the delay, and sends its execution. */
+    async passTimelock(command: string, number: number): Promise<void> {
+      await importFile(number);
+      await governance.passDelay();
+      expect(await operator.run(command, 4)).toContain(`changes/${number}.json into the Safe`);
+      await importFile(number);
+    },
+
     async cancel(number: number): Promise<void> {
       const ids = readChanges(practice).flatMap((one) => (one.number === number ? [idOf(proposalOf(one))] : []));
       await governance.send(ids.map((id) => ({ to: governance.timelock, data: contractFunction(CANCEL)(id).data })));
@@ -77,18 +107,6 @@ export async function startFleetOnChain() {
     async read<T>(to: Hex, signature: string, returns: string, ...args: AbiValue[]): Promise<T> {
       const call = contractFunction<AbiValue[], T>(signature, returns)(...args);
       return call.decode(await node.chain.rpc('eth_call', { to, data: call.data }, 'latest'));
-    },
-
-    /** A KMS sees new blocks only as its allowance of requests permits, so the operator repeats the command. */
-    async finish(command: string): Promise<string> {
-      let result = await operator.start(command);
-      for (let repeats = 0; repeats < 8 && /not in force yet|is not ready/.test(result.text); repeats++) {
-        if (result.status === 0) break;
-        await sleep(2_000);
-        result = await operator.start(command);
-      }
-      expect(result.status, result.text).toBe(0);
-      return result.text;
     },
   };
 }

@@ -23,6 +23,9 @@ export class Workloads {
   /** @param lines further lines of its table */
   add(name: string, ...lines: string[]): void {
     this.release(name, 1);
+    // Simulated guests boot another OS image than simulated replicas.
+    const settings = `production.os_images = ["${hex(this.#operator.practice.workspace.image)}"]\n`;
+    writeFileSync(join(this.#directory, name, 'dstack-app.toml'), settings);
     const table = ['', `[app.${name}]`, `compose = "${name}/docker-compose.yaml"`, ...lines, ''];
     appendFileSync(this.#operator.practice.fleetFile, table.join('\n'));
   }

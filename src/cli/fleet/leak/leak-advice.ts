@@ -112,7 +112,7 @@ export function askForOtherMachines({ path }: FleetFile, changedKeys: readonly s
 export function askForActivation(fleet: FleetFile, epoch: number, root: Root): PersonMustAct {
   const command = `${AFTER_LEAK} --activate`;
   const lines = [
-    `Root epoch ${epoch} is made and verified. From its activation on, the old KMSs serve nothing, and no dstack guest with the old pin boots.`,
+    `Root epoch ${epoch} is made and verified. From its activation on, the old KMSs serve nothing, no earlier version is allowed, and no dstack guest with the old pin boots.`,
     `Until then, ${currentCaFile(fleet)} is the certificate of the leaked root. The new pin is --root-ca ${root.ca_pubkey}, an option of \`dstack init\`.`,
     `Running guests keep their keys, so restart none before its data is copied out. ${LOSE_MUTUAL_TLS}`,
     ...allowAdvice(fleet),
@@ -155,18 +155,23 @@ export function newRootSummaryLines(
 
 /**
  * Asks the operator to deploy the applications under the new root, and names the command for the last step.
- * @param stillAllowed the versions that had the leaked keys, and that the policy still allows
+ * @param versions those that had the leaked keys, and that the policy still allows or does not bar yet
  * @param onLeakedRoot the findings about applications that still use a leaked root
  */
 export function askToMoveApplications(
   fleet: FleetFile,
   summary: readonly string[],
-  stillAllowed: readonly AllowedVersion[],
+  versions: { readonly stillAllowed: readonly AllowedVersion[]; readonly unbarred: readonly string[] },
   onLeakedRoot: readonly Finding[],
 ): PersonMustAct {
   const command = `${AFTER_LEAK} ${fleet.policy !== null ? '--revoke' : '--activate'}`;
+  const { stillAllowed, unbarred } = versions;
+  const removed = unbarred.filter((hash) => !stillAllowed.some((one) => one.hash === hash));
   const lines = [
-    ...new Set(stillAllowed.map(({ appId, hash }) => `Version ${hash} of ${appId} had the leaked keys.`)),
+    ...new Set(
+      stillAllowed.map(({ appId, hash }) => `Version ${hash} of ${appId} had the leaked keys, and is allowed.`),
+    ),
+    ...removed.map((hash) => `Version ${hash} had the leaked keys. It is not allowed, but not barred for good yet.`),
     `When all data is out of the old guests, run \`${command}\`.`,
   ];
   return new PersonMustAct(

@@ -5,7 +5,7 @@ import { readApps } from '../folder/apps.js';
 import { listsOf } from '../policy/chain-lists.js';
 import { DEPLOY_AGAIN, finding, PersonMustAct } from '../finding.js';
 import { readMachines } from '../folder/machines.js';
-import type { Leak } from '../../shared/fleet-folder/records.js';
+import { type Leak, recordsOf } from '../../shared/fleet-folder/records.js';
 import { type Root, trustedRoots } from '../../shared/fleet-folder/roots.js';
 import { closeHandoverWindows, finishSetup, provision, rootInSetupOf, sourceAmong } from '../machines/handover.js';
 import { demandOldMachine } from './leak-source.js';
@@ -108,6 +108,8 @@ async function replacement(run: Run, epoch: number, root: Root): Promise<Change>
   const kept = [...listedNamesByMeasurement(fleet).keys()];
   const known = readMachines(fleet).flatMap(measurementsOf);
   const knownApps = [...[...readApps(fleet).values()].map(({ id }) => id), ...(run.withoutApps ?? [])];
+  // A store also has applications that the fleet file does not name. On a chain, those stop the activation.
+  const versions = fleet.policy === null ? [] : (recordsOf(fleet).leak?.versions ?? []);
   return {
     code: 'REPLACE_LEAKED_ROOT',
     subject: String(epoch),
@@ -116,6 +118,7 @@ async function replacement(run: Run, epoch: number, root: Root): Promise<Change>
       { kind: 'end-stays', epoch },
       ...registration(epoch, root).edits,
       ...(await listsOf(run, epoch)),
+      ...(versions.length === 0 ? [] : [{ kind: 'remove-leaked-versions', versions } as const]),
       ...removalsBeforeRoot(fleet, epoch),
       ...allowancesDue(run, epoch),
       { ...activation(epoch, root, null), knownApps },

@@ -46,7 +46,13 @@ import { withDetails } from '../state/picture.js';
 import { kmsCommand } from '../policy/by-hand.js';
 import { changePolicy, readPolicy } from '../policy/change-policy.js';
 import { measurementsIn } from '../policy/policy.js';
-import { allowedComposeHashes, allowedVersions, demandReadablePart, policyCopy } from '../policy/store-contents.js';
+import {
+  allowedComposeHashes,
+  allowedVersions,
+  demandReadablePart,
+  policyCopy,
+  unbarredVersions,
+} from '../policy/store-contents.js';
 import { isInFleetFile, listedNamesByMeasurement, type Replica, serves } from '../state/replicas.js';
 import { refused, type Run } from '../run.js';
 import { writeTokenKeys } from '../rotation/token-keys.js';
@@ -78,8 +84,8 @@ export async function rotateAfterLeak(run: Run, activate: boolean): Promise<read
 }
 
 /**
- * Runs `dstack fleet rotate --leaked --revoke`, which revokes the versions that had the leaked keys, and ends the
- * steps. If they have ended already, it only revokes the versions of earlier leaks again.
+ * Runs `dstack fleet rotate --leaked --revoke`, which bars the versions that had the leaked keys for good, and ends
+ * the steps. If they have ended already, it only revokes the versions of earlier leaks again.
  */
 export async function revokeAfterLeak(run: Run): Promise<readonly string[]> {
   if (run.fleet.policy === null)
@@ -262,7 +268,7 @@ async function activateAndBackUp(run: Run, epoch: number, root: Root, isActive: 
 
 /**
  * The last step: removes leak.json, and returns the closing sentences.
- * @throws PersonMustAct while the policy allows a version from before the leak, or an application is on a leaked root
+ * @throws PersonMustAct while a version from before the leak is allowed or could be allowed again, or an application is on a leaked root
  */
 async function finishLeakSteps(run: Run, { rootEpoch, versions }: Leak): Promise<readonly string[]> {
   const { fleet } = run;
@@ -275,8 +281,14 @@ async function finishLeakSteps(run: Run, { rootEpoch, versions }: Leak): Promise
   const leaked = new Set(versions);
   const stillAllowed = (await allowedVersions(fleet)).filter(({ hash }) => leaked.has(hash));
   const onLeakedRoot = about(judge(picture), 'applications');
-  if (stillAllowed.length > 0 || onLeakedRoot.length > 0)
-    throw askToMoveApplications(fleet, summary, stillAllowed, onLeakedRoot);
+  const unbarred = await unbarredVersions(fleet, versions);
+  if (stillAllowed.length > 0 || unbarred.length > 0 || onLeakedRoot.length > 0)
+    throw askToMoveApplications(
+      fleet,
+      [...summary, ...deploymentsUnder(run, rootEpoch)],
+      { stillAllowed, unbarred },
+      onLeakedRoot,
+    );
   const backupAdvice = await ensureBackup(run);
   demandOwnRevocations(run, [...summary, backupAdvice, MOVE_APPLICATIONS]);
   await converge(run, RULES.names);

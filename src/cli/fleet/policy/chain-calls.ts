@@ -111,6 +111,7 @@ async function planEdit(plan: Plan, rows: Rows, fleet: FleetFile, edit: Edit, al
     case 'stay-all':
     case 'set-app-epoch':
     case 'mark-app-leak':
+    case 'remove-leaked-versions':
     case 'revoke-versions':
       throw refused(`under a contract, this command cannot ${inWords([edit])}`);
   }

@@ -46,6 +46,8 @@ export const editSchema = z.discriminatedUnion('kind', [
   z.object({ kind: z.literal('end-stays'), epoch }),
   z.object({ kind: z.literal('set-app-epoch'), appId: hexText, epoch }),
   z.object({ kind: z.literal('mark-app-leak'), appId: hexText, epoch, served: z.array(z.string()).readonly() }),
+  /** Unlike `revoke-versions`, it does not bar them, so that a guest can be allowed again to save its data. */
+  z.object({ kind: z.literal('remove-leaked-versions'), versions: z.array(z.string()).readonly() }),
   z.object({ kind: z.literal('revoke-versions'), versions: z.array(z.string()).readonly() }),
   z.object({ kind: z.literal('create-app'), name: z.string() }),
   /** The first version also confines its application to these platforms. */
@@ -130,6 +132,8 @@ function editInWords(edit: Edit): string {
       return `set the app epoch of ${edit.appId} to ${edit.epoch}`;
     case 'mark-app-leak':
       return `record the leak, block every version so far, and set the app epoch of ${edit.appId} to ${edit.epoch}`;
+    case 'remove-leaked-versions':
+      return 'remove every version that had the leaked keys';
     case 'revoke-versions':
       return 'revoke every version that had the leaked keys';
     case 'create-app':

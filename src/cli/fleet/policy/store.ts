@@ -112,6 +112,8 @@ function make(fleet: FleetFile, policy: PolicyDocument, edit: Edit): string[] | 
       return setAppEpoch(policy, edit.appId, edit.epoch);
     case 'mark-app-leak':
       return markLeaked(policy, edit.appId, edit.epoch, edit.served);
+    case 'remove-leaked-versions':
+      return policy.apps().forEach((entry) => policy.removeAll([...entry, 'composeHashes'], new Set(edit.versions)));
     case 'revoke-versions':
       return revokeLeakedVersions(policy, edit.versions);
     case 'allow-version':

@@ -68,7 +68,8 @@ it('hashes a version again, and finds its application on the chain', async () =>
     'changes/3.json',
     'the application web, created under that name',
     'web@1, hashed from apps/web/1/app-compose.json, which pins root epoch 0',
-    'the delay of 20 s',
+    'an OS image of web, stated in the dstack-app.toml',
+    'the delay of 5 s',
   );
   const manifest = 'apps/web/1/app-compose.json';
   const changed = await explain('changes/3.json', (copy) => appendFileSync(join(copy, manifest), ' '));

@@ -1,0 +1,86 @@
+// `dstack fleet allow` and `revoke` under a policy file, in order. The oracle is the key that a booting guest gets.
+import { globSync, readFileSync } from 'node:fs';
+import { join } from 'node:path';
+import { afterAll, expect, it, vi } from 'vitest';
+import { APP, Operator } from '../../../support/fleet/operator.js';
+import { startPractice } from '../../../support/fleet/practice.js';
+import { Workloads } from '../../../support/fleet/workloads.js';
+
+vi.setConfig({ testTimeout: 400_000 });
+const practice = await startPractice('new file');
+afterAll(() => practice.close());
+const operator = new Operator(practice);
+const workloads = new Workloads(operator);
+let firstKey = '';
+
+/** The policy, the records of the applications, and the names of their files. */
+const state = (): unknown[] => [
+  operator.policy,
+  readFileSync(join(practice.directory, 'apps.json'), 'utf8'),
+  globSync('apps/**', { cwd: practice.directory }).toSorted(),
+];
+
+it('allows no version before the first root has two copies, and `apply` then continues the request', async () => {
+  practice.addReplicas('a', 'b');
+  workloads.add('web');
+  expect(await operator.run('allow web', 1)).toContain('no safe root to pin yet');
+  await operator.run('apply', 4);
+  await practice.deploy('a');
+  await operator.run('apply', 4);
+  expect(await operator.run('allow shop', 2)).toContain('has no table [app.shop]');
+  expect(await operator.run('allow web', 4)).toContain('no second copy');
+  expect(operator.policy.apps).toBeUndefined();
+  await practice.deploy('b');
+  await operator.run('apply');
+  firstKey = await workloads.expectKey('web@1', 'a');
+  expect(operator.policy.apps[workloads.identityOf('web@1').appId]).toMatchObject({ platforms: ['tdx'] });
+});
+
+it('changes nothing when it is repeated', async () => {
+  const before = state();
+  expect(await operator.run('allow web')).toMatch(/Allowed web@1\.\nDeploy web@1 from /);
+  expect(state()).toEqual(before);
+});
+
+it('allows an upgrade only when asked, with the same keys', async () => {
+  workloads.release('web', 2);
+  const before = state();
+  await operator.run('apply');
+  expect(state()).toEqual(before);
+  expect(await operator.run('allow web')).toContain('Allowed web@2.');
+  expect(await workloads.expectKey('web@2', 'b')).toBe(firstKey);
+  expect(await operator.run('status')).toMatch(/web@1 +allowed +0 .*\n *web@2 +allowed +0 /);
+});
+
+it('revokes one version, which gets no key once the command has ended', async () => {
+  const before = state();
+  expect(await operator.run('revoke web@1 web@7', 1)).toContain('web@7 was never allowed');
+  expect(await operator.run('revoke shop', 2)).toContain('shop names no application');
+  expect(state()).toEqual(before);
+  expect(await operator.run('revoke web@1')).toMatch(/Revoked web@1\..*leaves web@2 as before/s);
+  for (const replica of ['a', 'b']) expect(await workloads.key('web@1', replica)).toMatch(/compose hash/i);
+  expect(await workloads.key('web@2', 'a')).toBe(firstKey);
+  const after = state();
+  await operator.run('revoke web@1');
+  expect(state()).toEqual(after);
+});
+
+it('revokes all versions, also one that was allowed by hand, and brings back only the one that is asked for', async () => {
+  const byHand = { ...workloads.identityOf('web@2'), composeHash: APP.composeHash };
+  await operator.editPolicy(`allow --app-id ${byHand.appId} --compose-hash ${byHand.composeHash}`);
+  await workloads.expectKey(byHand, 'a');
+  await operator.run('revoke web');
+  for (const version of ['web@2', byHand]) expect(await workloads.key(version, 'a')).toMatch(/compose hash/i);
+  workloads.release('web', 1);
+  expect(await operator.run('allow web')).toContain('Allowed web@1.');
+  expect(await workloads.expectKey('web@1', 'a')).toBe(firstKey);
+  expect(await workloads.key('web@2', 'a')).toMatch(/compose hash/i);
+});
+
+it('allows a version that pins a pending root with the activation of that root', async () => {
+  expect(await operator.run('rotate', 4)).toContain('dstack fleet allow web');
+  expect(await operator.run('allow web', 4)).toContain('the activation of root epoch 1 allows web@3');
+  expect(await workloads.key('web@3', 'a')).toMatch(/compose hash/i);
+  expect(await operator.run('rotate --activate')).toContain('Deploy web@3');
+  expect(await workloads.expectKey('web@3', 'b')).not.toBe(firstKey);
+});
