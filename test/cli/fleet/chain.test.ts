@@ -120,7 +120,8 @@ it('leaves a leaked root after a delay, and brings no revoked image or cancelled
   await node.chain.rpc('anvil_mine');
   await sign('rotate --leaked --activate');
   expect(await finish('rotate --leaked --activate')).toContain('Root epoch 2 is served');
-  await operator.run('status');
+  expect(await operator.run('status', 3)).toContain('--without policy');
+  await operator.run('status --without policy');
   expect(await operator.run('rotate --leaked --revoke', 1)).toContain('nothing was revoked');
   expect(await operator.key(old)).toContain('self authorization failed');
 });

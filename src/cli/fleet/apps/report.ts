@@ -1,5 +1,6 @@
 // The applications and their versions by name, for `dstack fleet status`.
-import { APPLY, type Finding, finding } from '../finding.js';
+import { APPLY, type Finding, finding, POLICY } from '../finding.js';
+import { namesAppsOnChain } from '../policy/by-hand.js';
 import { readApps, type Version } from '../folder/apps.js';
 import type { PolicyView } from '../policy/policy.js';
 import type { Run } from '../run.js';
@@ -49,7 +50,18 @@ export function* appFindings(run: Run, view: PolicyView | null, firstSafeEpoch: 
   for (const code of ['REVOKE_VERSIONS', 'ALLOW_VERSIONS'] as const)
     if (asked[code].length > 0)
       yield finding(code, '', `the request to ${inWords(asked[code])} is not finished. Run \`${APPLY}\``, APPLY);
-  for (const { name, number, state, rootEpoch } of current < firstSafeEpoch ? [] : versionRows(run, view)) {
+  const isOnChain = namesAppsOnChain(run.fleet);
+  if (isOnChain)
+    yield finding('NOTE', '', `The contracts of applications that ${run.fleet.path} does not name were not read.`);
+  for (const { name, number, state, rootEpoch, composeHash } of current < firstSafeEpoch
+    ? []
+    : versionRows(run, view)) {
+    if (isOnChain && rootEpoch === null && firstSafeEpoch > 0)
+      yield finding(
+        'POLICY_NOT_CHECKED',
+        POLICY,
+        `${name} allows the version ${composeHash}, which this folder has not made, and which may pin a leaked root. Revoke it, or check its pin and add --without ${POLICY}.`,
+      );
     const command = `dstack fleet revoke ${name}@${number}`;
     if (state === 'allowed' && rootEpoch !== null && rootEpoch < firstSafeEpoch)
       yield finding(

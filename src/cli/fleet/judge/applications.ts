@@ -7,6 +7,7 @@ import type { FleetApplications } from '../state/applications.js';
 import { type Finding, finding, POLICY } from '../finding.js';
 import type { Picture } from '../state/picture.js';
 import { policyOptions } from '../../shared/fleet-file/policy-places.js';
+import { namesAppsOnChain } from '../policy/by-hand.js';
 import { versionsIn } from '../policy/policy-versions.js';
 import { type Administered, answersOnAdminPort, namesOf } from '../state/replicas.js';
 
@@ -148,6 +149,7 @@ function* unknownApplicationFindings(
  * After a leak, it also says if this cannot be checked for lack of a policy file or of a complete log.
  */
 function* leakedPinFindings(picture: Picture, { history, unread }: FleetApplications): Iterable<Finding> {
+  if (namesAppsOnChain(picture.fleet)) return;
   const file = picture.store;
   const withUnreadLog = picture.machines.filter(({ name }) => unread.includes(name));
   if (picture.firstSafeEpoch > 0 && (file === null || withUnreadLog.length > 0)) {

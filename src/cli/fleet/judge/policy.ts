@@ -6,7 +6,7 @@ import type { RolledBackApp } from '../state/app-epochs.js';
 import { type Finding, finding, POLICY } from '../finding.js';
 import type { Machine } from '../folder/machines.js';
 import { CURRENT_CA } from '../../shared/fleet-folder/paths.js';
-import { isOnChain, kmsCommand } from '../policy/by-hand.js';
+import { isOnChain, kmsCommand, namesAppsOnChain } from '../policy/by-hand.js';
 import { measurementsOf } from '../machines/machines.js';
 import type { Picture, Store } from '../state/picture.js';
 import { versionsIn } from '../policy/policy-versions.js';
@@ -151,12 +151,12 @@ function* missingDigestFindings(picture: Picture, isCauseReported: boolean): Ite
   // If another replica gets an answer, the fault lies with this replica. Otherwise the policy itself is unreachable.
   const code = replicasShowingPolicy(picture).length > 0 ? 'NOT_READY' : 'POLICY_SILENT';
   const replicas = picture.replicas.filter(answersOnAdminPort);
-  if (replicas.some(({ policyDigest }) => policyDigest === ''))
+  if (replicas.some(({ policyDigest }) => policyDigest === '') && !namesAppsOnChain(picture.fleet))
     yield finding(
       'POLICY_NOT_CHECKED',
       POLICY,
       isOnChain(picture.fleet)
-        ? `The contracts of applications were not read. Check what they allow with \`dstack chain check --app-id\`, and give \`dstack fleet status\` the option --without ${POLICY}.`
+        ? `The contracts of applications were not read. Name each in a table [app.<name>] with its id. Or check what they allow with \`dstack chain check --app-id\`, and give \`dstack fleet status\` the option --without ${POLICY}.`
         : `The policy has no digest (a hash of its content), which is normal for a third-party policy service. So only the policy's address was compared, and not what the policy allows. Check that yourself, and give \`dstack fleet status\` the option --without ${POLICY}.`,
     );
   for (const { name, policyDigest } of replicas)

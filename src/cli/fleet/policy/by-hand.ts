@@ -14,3 +14,6 @@ export function kmsCommand(fleet: FleetFile, action: 'allow' | 'revoke', measure
   const entries = `--mr-aggregated ${measurements.join(' --mr-aggregated ')}`;
   return `dstack chain ${action === 'allow' ? 'register' : 'revoke'} ${entries} --config ${shellWord(fleet.path)}`;
 }
+
+/** `dstack fleet status` then reads those applications' contracts, and knows the root that each version pins. */
+export const namesAppsOnChain = (fleet: FleetFile): boolean => isOnChain(fleet) && fleet.apps.length > 0;

@@ -39,9 +39,10 @@ export async function offer(plan: Plan, fleet: FleetFile, record: ChangeRecord, 
   const raw = transactions.map(({ to, call }) => ({ to, value: 0n, data: call.data }));
   const origin = { command: keccak(`fleet change ${record.number}`), block: head.header.number };
   const batch = batchText({ chainId: BigInt(config.chainId), calls: raw }, transactions[0].sender, origin);
-  const { owner } = await ownershipOf(head, plan.timelocks, config.kmsContract);
+  const { owner, pendingOwner } = await ownershipOf(head, plan.timelocks, config.kmsContract);
+  const isAccepting = pendingOwner !== null && record.edits.some(({ kind }) => kind === 'accept-ownership');
   const script = [`# ${headingOf(record)}`, ...castScript(transactions, config.chainId), ''].join('\n');
-  await saveChangeFiles(fleet, record.number, batch, isWallet(owner) ? script : null);
+  await saveChangeFiles(fleet, record.number, batch, isWallet(isAccepting ? pendingOwner : owner) ? script : null);
 }
 
 const isWallet = (owner: Owner): boolean =>
