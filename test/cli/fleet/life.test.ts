@@ -44,17 +44,16 @@ async function expectBackupOf(epoch: number): Promise<void> {
   ).toMatchObject({ status: 0 });
 }
 
-it('sets up three replicas and their backup in four commands', async () => {
+it('sets up three replicas and their backup in three commands', async () => {
   practice.addReplicas('a', 'b', 'c');
   expect(await operator.runKilled('apply', 4)).toContain('Deploy a ');
   await practice.deploy('a');
   expect(await operator.runKilled('apply', 4)).toMatch(/Deploy b .*Deploy c /s);
   await practice.deploy('b', 'c');
   await operator.runKilled('apply');
-  expect(await operator.run('status', 1)).toContain('Next: dstack fleet backup');
-  await operator.runKilled('backup');
   await operator.run('status');
   await expectBackupOf(0);
+  await operator.runKilled('backup');
   await operator.allowApp();
   addresses = portsOf('a', 'b', 'c');
   key = await operator.key(operator.portOf('c'));
@@ -92,9 +91,8 @@ it('upgrades in three commands, and loses no call', async () => {
   expect(operator.policy.kms.mrAggregated).toEqual(measurements());
   const log = globSync(join(practice.directory, 'audit/a/**/*.jsonl')).map((file) => readFileSync(file, 'utf8'));
   expect(log.join()).toContain(APP.appId);
-  expect(await operator.run('status', 1)).toMatch(
-    /^PROBLEM: the last backup lacks the files of d, e, f.*\nNext: dstack fleet backup/m,
-  );
+  await operator.run('status');
+  await expectBackupOf(1);
 });
 
 it('gives one application new keys, once', async () => {

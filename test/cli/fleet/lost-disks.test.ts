@@ -45,7 +45,7 @@ it('gets the keys out of the only replica when its disk is full, and rotates wit
 it('comes back from the loss of all disks by the steps of the recovery guide', async () => {
   for (const name of ['a', 'b']) await practice.wipe(name);
   await practice.deploy('a', 'b');
-  expect(await operator.run('apply', 1)).toContain('restore a backup');
+  expect(await operator.run('apply', 4)).toMatch(/restore a backup.*Waiting for 2 holders/s);
   const address = `localhost:${operator.portOf('b')}`;
   for (const [holder, expected] of Object.entries({ alice: 1, bob: 0 })) {
     const options = {

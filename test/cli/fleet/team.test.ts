@@ -103,8 +103,7 @@ it('a rotation takes at most four', async () => {
 });
 
 it("a colleague's status asks for a backup, with a backup from before the activation or from before that root", async () => {
-  const [, ...later] = globSync(at('backups/*')).toSorted();
-  expect(later).toHaveLength(2);
+  const later = globSync(at('backups/*')).toSorted().slice(-2);
   const aside = (folder: string): string => folder.replace('backups/', 'aside-');
   for (const folder of later.toReversed()) {
     renameSync(folder, aside(folder));

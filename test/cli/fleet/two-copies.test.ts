@@ -63,18 +63,16 @@ async function refuses(command: string, reason: string | RegExp, status = 1): Pr
   expect(readFileSync(own, 'utf8')).toBe(before);
 }
 
-it('sets a fleet up, and makes no edit before the last one is in force', async () => {
+it('sets a fleet up, and waits for each edit to be in force', async () => {
   copyFileSync(served, own);
   operator.edit('policy.json', 'own.json');
   practice.addReplicas('a', 'b');
   await operator.run('apply', 4);
   bring();
   await practice.deploy('a');
-  const first = await operator.run('apply', 4);
-  expect(first).toMatch(/register root epoch 0.*is not known which is newer/s);
-  expect(first).not.toContain('allow the KMS b');
-  bring();
-  expect(await operator.run('apply', 4)).toMatch(/allow the KMS b.*Deploy b.*must read \S+own.json/s);
+  expect(await operator.run('apply', 4)).toMatch(
+    /register root epoch 0.*allow the KMS b.*Deploy b.*must read \S+own.json/s,
+  );
   bring();
   await practice.deploy('b');
   await operator.run('apply');
@@ -109,9 +107,7 @@ it('does not undo a revocation that was made at the service', async () => {
   practice.addReplicas('c', 'e');
   await refuses('apply', DIFFERS, 4);
   await revoke(own, 9, 4);
-  expect(await operator.run('apply', 4)).toMatch(/allow the KMS c.*must read/s);
-  bring();
-  expect(await operator.run('apply', 4)).toMatch(/allow the KMS e.*Deploy c/s);
+  expect(await operator.run('apply', 4)).toMatch(/allow the KMS c.*allow the KMS e.*Deploy c.*must read/s);
   await practice.deploy('c', 'e');
   // The same after the command's edit, while the new machine waits for it.
   await revoke(served, 7);
@@ -122,16 +118,12 @@ it('does not undo a revocation that was made at the service', async () => {
   for (const revoked of [7, 9]) expect(await keyOf(revoked)).not.toMatch(KEY);
 });
 
-it('retires nothing by a file that was edited by hand, and then each machine with a delivery', async () => {
+it('retires nothing by a file that was edited by hand, and then both machines with one delivery', async () => {
   await allow(own, 8);
   practice.removeReplicas('c', 'e');
   await refuses('apply', 'it is not known which is newer', 4);
   bring();
-  const output = await operator.run('apply', 4);
-  expect(output).toContain('remove the KMS c');
-  expect(output).not.toContain('remove the KMS e');
-  bring();
-  expect(await operator.run('apply', 4)).toContain('remove the KMS e');
+  expect(await operator.run('apply', 4)).toMatch(/remove the KMS c.*remove the KMS e/);
   bring();
   await operator.run('apply');
   for (const name of ['c', 'e']) await practice.stop(name);

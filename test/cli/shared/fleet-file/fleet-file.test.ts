@@ -40,7 +40,7 @@ it.each([
   [
     /auth_api.*/,
     `auth_api = { type = "chain", chain = { chain_id = 1, kms_contract = "${'ab'.repeat(20)}", rpc_urls = [{ url = "https://localhost/{key}", key_env = "A" }] } }`,
-    'rpc_urls: a described machine gets no secrets',
+    'rpc_urls: a described machine on your own host gets no secrets',
   ],
   [SITE, 'audit = 5', 'line 14: settings.core.audit: must be a table'],
   [SITE, 'identity.isuer = "x"', 'line 14: settings.core.identity.isuer: is no key'],
