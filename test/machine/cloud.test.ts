@@ -1,4 +1,4 @@
-// The part of the cloud guides that CI runs. `npm test -- cloud` has their other procedures.
+// One whole life of a fleet in the cloud, in order, by docs/guides/cloud.md. The oracle is the keys that KMSs release.
 import { createHash, X509Certificate } from 'node:crypto';
 import { connect } from 'node:net';
 import { Code, createClient } from '@connectrpc/connect';
@@ -6,19 +6,28 @@ import { createGrpcTransport } from '@connectrpc/connect-node';
 import { afterAll, beforeAll, describe, expect, it } from 'vitest';
 import { GuestAgent } from '../../gen/dstack/guestagent/v1/guest_agent_pb.js';
 import { hex } from '../../src/lib/encoding/hex.js';
-import { Operator } from '../support/cloud-guide/operator.js';
+import { A_KEY, GUIDE, HOLDERS, Operator } from '../support/cloud-guide/operator.js';
+import { Thief } from '../support/cloud-guide/thief.js';
 import { callAgent, IMAGE_SOCKET, SERVICE_SOCKET } from '../support/machine/agent-service.js';
 import type { Guest } from '../support/machine/guest.js';
 import { CHECKOUT } from '../support/machine/laptop.js';
+import { blocksOf, examplesOf } from '../support/page.js';
 
 const ISSUER = 'https://tokens.example.com';
 const [AGENT, WEB] = ['dstack-dstack-agent-1', 'dstack-web-1'];
 const PATIENTLY = { timeout: 120_000, interval: 500 };
+const REFUSED = { error: expect.any(String) };
 
 let operator: Operator;
 let key: string;
 beforeAll(async () => void (operator = await Operator.start()));
 afterAll(() => operator.cloud.stop());
+
+const fleet = (words: string, until?: RegExp): Promise<string> =>
+  operator.people.finish(`dstack fleet ${words}`, until);
+
+const machines = async (): Promise<string[]> =>
+  (await operator.run("gcloud compute instances list --format=json | jq -r '.[].name' | sort")).split('\n');
 
 async function expectWorkloadToShowKey(): Promise<void> {
   const shown = await operator.run(
@@ -27,10 +36,45 @@ async function expectWorkloadToShowKey(): Promise<void> {
   expect(shown.split('\n').at(-1)).toBe(createHash('sha256').update(key).digest('hex'));
 }
 
-it('the guide leads from an empty project to a key in a workload and in an enclave', async () => {
-  const { web } = await operator.setUp('epochs', `/^cert_dir/a identity.issuer = "${ISSUER}"`);
-  ({ key } = web as { key: string });
+it('the guide has twelve commands up to the key of a workload, and five more for an enclave', () => {
+  const commands = (from: string, to: string) => blocksOf(GUIDE, from, to).flatMap(examplesOf);
+  const toKey = commands('Prepare the workstation', 'Upgrade the workload').map(({ command }) => command);
+  expect(toKey.findIndex((command) => command.endsWith(' deploy')) + 1).toBe(12);
+  const ofEnclave = commands('Run an enclave', 'Google has moved a replica');
+  expect(ofEnclave.filter(({ command }) => !toKey.includes(command))).toHaveLength(5);
+});
+
+it('the set-up takes no delay, and ends with a backup that each holder can open', async () => {
+  const { run } = operator;
+  await operator.prepare();
+  await operator.within(0, () => operator.follow('Set the fleet up', 'Run a workload'));
+  for (const holder of HOLDERS)
+    await run(`dstack kms verify-backup $(ls backups/*/backup.json | tail -1) --identity ~/${holder}.key \\
+      --expected-root $(jq -r .k256_pubkey roots/0.json)`);
+  expect(await fleet('apply')).not.toMatch(/Running|Change|Deploy/);
+  expect(await run('grep -rlF -e $A_KEY -e $B_KEY -e $C_KEY . || true')).toBe('');
+});
+
+it("the first version takes no delay, brings the file's delay, and gets no key on a stranger's host", async () => {
+  const { cloud, run } = operator;
+  await operator.within(0, () => operator.follow('Run a workload', 'Upgrade the workload'));
+  key = await cloud.google.instance('web').getKey('my-api-key');
   await expectWorkloadToShowKey();
+  expect(await run("cast call $TIMELOCK 'getMinDelay()(uint256)' --rpc-url $RPC")).toMatch(/^172800\b/);
+  expect(await cloud.bootOnStrangersHost('web')).toEqual(REFUSED);
+  await run('dstack fleet status');
+});
+
+it('an upgrade keeps the key, and it and the revocation take one delay each', async () => {
+  const file = 'web/docker-compose.yaml';
+  operator.edit(file, '/var/run/dstack.sock:/run/dstack/dstack.sock', 'dstack:/run/dstack:ro');
+  operator.append(file, operator.excerpt('Upgrade the workload', 'yaml'));
+  await operator.within(2, () => operator.follow('Upgrade the workload', 'Run an enclave'));
+  await expectWorkloadToShowKey();
+  await operator.run(`cp -r apps/web/1 first && jq '.gcp_config.instance_name = "first"' apps/web/1/app.json >first/app.json &&
+    dstack-cloud -C first deploy`);
+  expect(operator.cloud.google.instance('first').bootError).toContain('Compose hash not allowed');
+  await operator.cloud.google.delete('first');
 });
 
 describe('the workload on its stock image', () => {
@@ -94,6 +138,79 @@ describe('the workload on its stock image', () => {
     await expectWorkloadToShowKey();
     await expectKeyAndIdentity();
   });
+});
+
+it('an enclave gets a key of its own after one delay', async () => {
+  operator.append('fleet.toml', operator.excerpt('Run an enclave', 'toml'));
+  await operator.run(`cp -r $CLONE/build/image agent
+    dstack relay --allow kms-a.example.com:12001 --allow kms-b.example.com:12001 &>relay.log &
+    until grep -qs . relay.log; do sleep 0.1; done`);
+  await operator.within(1, () => operator.follow('Run an enclave', 'Google has moved a replica'));
+  const got = await operator.cloud.keyOf('signer');
+  expect(got).toEqual(A_KEY);
+  expect(got).not.toEqual({ key });
+});
+
+it('a replica that Google has moved serves again after one delay', async () => {
+  const { cloud } = operator;
+  expect(await cloud.google.moveToAnotherHost('kms-1')).toBe('');
+  await operator.untilReady('kms-1', /does not list the device of this KMS.* 503$/s);
+  expect(await operator.within(1, () => fleet('apply'))).toContain('Verified kms-1 on a new host');
+  await operator.untilReady('kms-1');
+});
+
+it('after new firmware has locked every disk, new replicas give the same key after one delay', async () => {
+  const { cloud } = operator;
+  const pcr0 = cloud.google.changeFirmware();
+  for (const name of ['kms-1', 'kms-2'])
+    expect(await cloud.google.restart(name)).toContain('Failed to open encrypted data disk');
+  operator.replaceReplicas(1);
+  const setting = operator.excerpt('Google has changed its firmware', 'toml').replace('<new value>', pcr0);
+  operator.edit('fleet.toml', '[settings.core]\n', `[settings.core]\n${setting}`);
+  const command = 'apply --without kms-1 --without kms-2';
+  await operator.within(1, () => fleet(command, /Change \d+: remove/));
+  expect(await cloud.keyOf('web')).toEqual({ key });
+  await operator.within(1, () => fleet(command));
+  expect(await machines()).toEqual(['kms-3', 'kms-4', 'web']);
+});
+
+it('a rotation takes two delays, and the workload can still get its earlier key', async () => {
+  const { cloud } = operator;
+  const printed = await operator.within(2, async () => {
+    await fleet('rotate', /rotate --activate/);
+    await fleet('allow web', /rotate --activate/);
+    return fleet('rotate --activate');
+  });
+  await operator.deploy(printed);
+  const { guest } = cloud.google.instance('web');
+  const getKey = (epochs = {}) => callAgent(guest, SERVICE_SOCKET, 'GetKey', { path: 'my-api-key', ...epochs });
+  await expect.poll(() => getKey({ root_epoch: 0, app_epoch: 0 }), PATIENTLY).toMatchObject({ key });
+  const rotated = String((await getKey())['key']);
+  expect(rotated).not.toBe(key);
+  key = rotated;
+});
+
+it('a leak takes two delays, and the thief of the root gets no new key', async () => {
+  const { cloud } = operator;
+  const thief = await Thief.steal(operator, 'kms-4', 3);
+  expect(await thief.askAsWorkload('kms-4')).toHaveProperty('k256_key');
+  operator.replaceReplicas(3);
+  const printed = await operator.within(2, async () => {
+    await fleet('rotate --leaked', /rotate --leaked --activate/);
+    await fleet('allow web', /rotate --leaked --activate/);
+    return fleet('rotate --leaked --activate');
+  });
+  for (const kms of ['kms-5', 'kms-6']) {
+    expect(await thief.askAsWorkload(kms)).toEqual(expect.objectContaining(REFUSED));
+    expect(await thief.askAsKms(kms)).toEqual(expect.objectContaining(REFUSED));
+  }
+  expect(await cloud.keyOf('signer')).toEqual(REFUSED);
+  await operator.deploy(printed);
+  const after = await cloud.google.instance('web').getKey('my-api-key');
+  expect({ key: after }).toEqual(A_KEY);
+  expect(after).not.toBe(key);
+  await operator.within(0, () => fleet('apply'));
+  expect(await machines()).toEqual(['kms-5', 'kms-6', 'web']);
 });
 
 it("an enclave's image has what its start script needs, and holds the application back without keys", async () => {

@@ -1,184 +1,129 @@
-// The reader of docs/guides/cloud.md and its sequels. It runs their commands, and does what their prose asks for.
-import { readFileSync } from 'node:fs';
+// The reader of docs/guides/cloud.md. It runs the page's commands, and does what its prose asks for.
 import { generateX25519Identity, identityToRecipient } from 'age-encryption';
+import { stringify as toToml } from 'smol-toml';
 import { expect } from 'vitest';
-import type { ContractGeneration } from '../../../src/cli/dev/chain/development-chain.js';
-import { agentDigest } from '../machine/agent-service.js';
+import { publishAgentService, agentDigest } from '../machine/agent-service.js';
 import { Cloud } from '../machine/cloud/cloud.js';
 import { CHECKOUT } from '../machine/laptop.js';
-import type { OsImageName } from '../machine/os-images.js';
+import { REGISTRY } from '../machine/machine.js';
 import type { Terminal } from '../machine/terminal.js';
-import { VENDOR_OPTIONS } from '../machine/vendors.js';
-import { blocksOf, examplesOf, patternOf } from '../page.js';
-import { Rounds } from './rounds.js';
+import { VENDOR_SETTINGS } from '../machine/vendors.js';
+import { type Block, blocksOf, examplesOf, patternOf } from '../page.js';
+import { People } from './people.js';
 
-export const SET_UP = 'docs/guides/cloud.md';
-export const OPERATIONS = 'docs/guides/cloud-operations.md';
-export const RECOVERY = 'docs/guides/cloud-recovery.md';
-
-/** The folder of dstack-node 0.7.0, which `npm test -- cloud` builds. */
-export const RELEASED = `build/releases/${readFileSync('test/vectors/releases/0.7.0/commit.txt', 'utf8').trim()}`;
-
+export const GUIDE = 'docs/guides/cloud.md';
+export const HOLDERS = ['security', 'operations', 'escrow'];
 export const A_KEY = { key: expect.stringMatching(/^[0-9a-f]{64}$/) };
-const GUIDE_IMAGE = 'dstack-cloud-0.6.0';
-const HOLDERS = ['security', 'operations', 'escrow'];
-
-/** Words of a page, with what the reader puts in their place. */
-type Own = Readonly<Record<string, string>>;
-
-interface Choices {
-  /** The folder of the release whose guide, files and programs make the set-up; by default this checkout. */
-  readonly release?: string;
-  /** In place of the OS image that the guide names. */
-  readonly image?: OsImageName;
-}
 
 export class Operator {
   readonly cloud: Cloud;
   readonly run: Terminal['run'];
-  readonly rounds: Rounds;
-  readonly #guide: string;
-  readonly #image: OsImageName;
-  /** The digest of the agent's image, once step 1 has printed it. */
-  #published: Own = {};
+  readonly people: People;
+  /** Words of the page, with what the reader puts in their place. */
+  readonly #own: Record<string, string> = { GENUINE: 'SIMULATED' };
 
-  private constructor(cloud: Cloud, { run }: Terminal, { release = '.', image = GUIDE_IMAGE }: Choices) {
-    this.#guide = `${release}/${SET_UP}`;
-    this.#image = image;
+  private constructor(cloud: Cloud, { run }: Terminal) {
     this.cloud = cloud;
     this.run = run;
-    this.rounds = new Rounds(cloud, run);
+    this.people = new People(cloud, run);
   }
 
-  static async start(choices: Choices = {}): Promise<Operator> {
-    const cloud = await Cloud.start();
-    const terminal = await cloud.terminal(CHECKOUT);
-    if (choices.release !== undefined)
-      await terminal.run(`cd ${choices.release} && export LAPTOP_DSTACK=$PWD/bin/dstack.mjs`);
-    return new Operator(cloud, terminal, choices);
+  static async start(): Promise<Operator> {
+    const cloud = await Cloud.start({ tool: 'upstream', delaySeconds: 0 });
+    return new Operator(cloud, await cloud.terminal(CHECKOUT));
   }
 
-  /** The commands of a page from one heading up to another, or to its end. */
-  commands(page: string, from: string, to?: string): readonly string[] {
-    const blocks = blocksOf(page, from, to).filter(({ mark }) => mark === 'machine');
-    return blocks.flatMap(examplesOf).map(({ command }) => command);
+  replaced(text: string): string {
+    return Object.entries(this.#own).reduce((all, [word, value]) => all.replaceAll(word, value), text);
   }
 
-  /** Runs those commands, with a round for each that needs one, and writes the files that the page shows. */
-  async follow(page: string, from: string, to?: string, own: Own = {}): Promise<void> {
-    const replaced = (text: string): string =>
-      Object.entries({ GENUINE: 'SIMULATED', ...this.#published, ...own }).reduce(
-        (all, [word, value]) => all.replaceAll(word, value),
-        text,
-      );
-    const blocks = blocksOf(page, from, to);
-    expect(blocks.map(({ mark }) => mark)).toContain('machine');
-    for (const block of blocks) {
-      if (block.language !== 'console' && block.mark !== '')
-        await this.run(`cat >${replaced(block.mark)} <<'END'\n${replaced(block.text)}END`);
-      if (block.mark !== 'machine') continue;
-      for (const { command, output } of examplesOf(block)) {
-        const printed = await this.#do(replaced(command));
-        if (output !== '') expect(`${printed}\n`, command).toMatch(patternOf(replaced(output)));
-      }
+  /** The first block in that language below a heading. */
+  excerpt(heading: string, language: string): string {
+    return this.replaced(String(blocksOf(GUIDE, heading).find((block) => block.language === language)?.text));
+  }
+
+  /** Runs the commands from one heading up to another, and writes the files that the page shows. Returns all output. */
+  async follow(from: string, to: string): Promise<string> {
+    let all = '';
+    for (const block of blocksOf(GUIDE, from, to)) all += await this.#take(block);
+    return all;
+  }
+
+  async #take(block: Block): Promise<string> {
+    const { language, mark, text } = block;
+    if (language !== 'console' && mark !== '') this.cloud.write(`cloud/${mark}`, this.replaced(text));
+    let all = '';
+    for (const { command, output } of mark === 'machine' ? examplesOf(block) : []) {
+      const printed = await (command.startsWith('dstack fleet') ? this.people.finish(command) : this.run(command));
+      if (output !== '') expect(`${printed}\n`, command).toMatch(patternOf(this.replaced(output)));
+      if (/ deploy\b/.test(command)) this.cloud.google.point('web', 'web');
+      all += `${printed}\n`;
     }
+    return all;
   }
 
-  async #do(command: string): Promise<string> {
-    if (command.includes(' --safe ')) return this.rounds.take(command).then(() => '');
-    if (!command.startsWith('dstack kms restore')) return this.run(command);
-    // Two holders send their shares.
-    const first = await this.run(`${command} ${VENDOR_OPTIONS} 2>/dev/null; [ $? = 1 ]`);
-    await this.run(`${command.replace('security.key', 'escrow.key')} ${VENDOR_OPTIONS}`);
-    return first;
-  }
-
-  /** Steps 1 to 3 of the set-up. @param edit a script for sed, with the reader's own choices in kms.toml */
-  async prepare(generation: ContractGeneration, edit = ''): Promise<void> {
+  /** Everything before the first fleet command. */
+  async prepare(): Promise<void> {
     const { cloud, run } = this;
-    const services = { kms_urls: ['https://kms-a.example.com:12001', 'https://kms-b.example.com:12001'] };
-    const settings = { image_search_paths: ['~/images'], gcp: { project: 'ours' }, services };
-    cloud.write('.config/dstack-cloud/config.json', JSON.stringify(settings));
-    await run(`dstack-cloud pull ${this.#image}`);
-    const { PROJECT = '', CHAIN_ID = '', ...variables } = cloud.variables;
-    await this.follow(this.#guide, '1. Prepare the workstation', '2. Create the contracts', {
+    await this.follow('Prepare the workstation', 'Create the contracts');
+    const digest = await run('skopeo inspect --format {{.Digest}} oci-archive:build/dstack-kms-lean.tar');
+    await cloud.unpackImage('dstack-0.6.6');
+    const contract = await cloud.chain.deployKms('epochs');
+    await run(`mkdir -m 700 ~/cloud && cd ~/cloud && mv ~/dstack-0.6.6 . && CONTRACT=${contract}`);
+    await publishAgentService(cloud.laptop);
+    Object.assign(this.#own, {
+      '<id of the project>': 'ours',
       '<address of the workstation>': cloud.laptop.address,
-      '<project number>': PROJECT,
-      '<hash of the OS image>': await run(`cat ~/images/${this.#image}/auth_hash.txt`),
-      [GUIDE_IMAGE]: this.#image,
-      'sha256:<digest>': '$(skopeo inspect --format {{.Digest}} docker://registry.example.com/dstack-kms:1-lean)',
-      ...Object.fromEntries([...'ABC'].map((name) => [`<API key of provider ${name}>`, `${variables[`${name}_KEY`]}`])),
+      '<address of the timelock>': cloud.chain.governance.timelock,
+      '<address of DstackKms>': contract,
+      'chain_id = 8453': `chain_id = ${cloud.variables['CHAIN_ID']}`,
+      'sha256:<digest>': digest,
+      'sha256:<digest of the agent>': await agentDigest(cloud.laptop),
+      'sha256:<digest of node>': await run(
+        `skopeo inspect --format {{.Digest}} docker://${REGISTRY}/library/node:26-slim`,
+      ),
     });
-
-    // The guide of dstack-node 0.7.0 has no such image.
-    if (this.#guide === `./${SET_UP}`)
-      this.#published = { "sha256:<digest of the agent's image>": await agentDigest(cloud.laptop) };
-
-    const values: Record<string, string> = { '<project number>': PROJECT, '<domain>': 'example.com', 8453: CHAIN_ID };
     for (const name of HOLDERS) {
       const identity = await generateX25519Identity();
-      cloud.write(`cloud/${name}.key`, `${identity}\n`);
-      values[`<public key of ${name}>`] = await identityToRecipient(identity);
+      cloud.write(`${name}.key`, `${identity}\n`);
+      this.#own[`<public key of ${name}>`] = await identityToRecipient(identity);
     }
-    for (const name of 'ABC') {
-      values[`<provider ${name}>`] = `${name.toLowerCase()}.example.com`;
-      values[`<root CAs of provider ${name}>`] = await run(`cat $${name}_CA`);
-    }
-    this.editSettings(values);
-    await run(`sed -i '${edit}' kms.toml`);
-    await this.useNewContract(generation);
-    await this.follow(this.#guide, "3. Settle the KMS's settings", '4. Give the contract to the signers');
+    await this.follow('Create the contracts', 'Set the fleet up');
+    // All that differs from production.
+    this.append('fleet.toml', toToml({ settings: { core: { attestation: VENDOR_SETTINGS } } }));
   }
 
-  /** The whole set-up. @returns the keys of the two applications */
-  async setUp(generation: ContractGeneration, edit?: string): Promise<{ web: unknown; signer: unknown }> {
-    await this.prepare(generation, edit);
-    await this.follow(this.#guide, '4. Give the contract to the signers', '8. Create the applications');
-    this.serveFrom('kms-1', 'kms-2');
-    await this.run(`dstack relay --allow kms-a.example.com:12001 --allow kms-b.example.com:12001 &>relay.log &
-      until grep -qs . relay.log; do sleep 0.1; done`);
-    await this.follow(this.#guide, '8. Create the applications', 'From here on');
-    const keys = await this.keys();
-    expect(keys).toEqual({ web: A_KEY, signer: A_KEY });
-    expect(keys.web).not.toEqual(keys.signer);
-    return keys;
+  edit(file: string, from: string | RegExp, to: string): void {
+    const before = this.cloud.read(`cloud/${file}`);
+    expect(before).toMatch(from);
+    this.cloud.write(`cloud/${file}`, before.replace(from, to));
   }
 
-  /** What the two applications get after a fresh boot. */
-  async keys(): Promise<{ web: unknown; signer: unknown }> {
-    const [web, signer] = await Promise.all([this.cloud.keyOf('web'), this.cloud.keyOf('signer')]);
-    return { web, signer };
+  append(file: string, text: string): void {
+    this.edit(file, /$/, `\n${text}`);
   }
 
-  editSettings(values: Own): void {
-    const before = this.cloud.read('cloud/kms.toml');
-    for (const word of Object.keys(values)) expect(before).toContain(word);
-    const after = Object.entries(values).reduce((text, [word, value]) => text.replaceAll(word, value), before);
-    this.cloud.write('cloud/kms.toml', after);
+  /** Replaces the two replicas by those with the next two numbers. */
+  replaceReplicas(first: number): void {
+    for (const number of [first, first + 1]) this.edit('fleet.toml', `"kms-${number}"`, `"kms-${number + 2}"`);
   }
 
-  /** Deploys a DstackKms as upstream's tools would, and names it in kms.toml. */
-  async useNewContract(generation: ContractGeneration): Promise<void> {
-    const contract = await this.cloud.chain.deployKms(generation);
-    await this.run(`CONTRACT=${contract}; sed -i 's/^kms_contract = .*/kms_contract = "${contract}"/' kms.toml`);
+  /** Runs the deployment that a command has printed, over the machine of the version before. */
+  async deploy(printed: string): Promise<void> {
+    await this.run(`${/^ +(DSTACK_CLOUD_CONFIG=.* deploy)$/m.exec(printed)?.[1]} --delete`);
+    this.cloud.google.point('web', 'web');
   }
 
-  async setReplicas(...names: string[]): Promise<void> {
-    await this.run(`sed -i "s/^REPLICAS=.*/REPLICAS='${names.join(' ')}'/" settings.sh && . ./settings.sh`);
-  }
-
-  /** Points the two names that applications call at these machines. */
-  serveFrom(a: string, b: string): void {
-    this.cloud.google.point('kms-a', a);
-    this.cloud.google.point('kms-b', b);
-  }
-
-  /** What `/ready` says of a machine. */
-  readiness(name: string): Promise<string> {
-    return this.run(`curl -sk -w ' %{http_code}' https://${name}.example.com:12001/ready || true`);
+  /** Returns what a job prints, and checks how many of the timelock's delays it takes. */
+  async within(delays: number, job: () => Promise<string>): Promise<string> {
+    const before = this.people.delays;
+    const printed = await job();
+    expect(this.people.delays - before, printed).toBe(delays);
+    return printed;
   }
 
   async untilReady(name: string, pattern: RegExp = / 200$/): Promise<void> {
-    await expect.poll(() => this.readiness(name), { timeout: 90_000, interval: 1000 }).toMatch(pattern);
+    const ask = () => this.run(`curl -sk -w ' %{http_code}' https://${name}.example.com:12001/ready || true`);
+    await expect.poll(ask, { timeout: 90_000, interval: 1000 }).toMatch(pattern);
   }
 }

@@ -8,7 +8,7 @@ export class Thief {
     this.#operator = operator;
   }
 
-  static async steal(operator: Operator, kms: string): Promise<Thief> {
+  static async steal(operator: Operator, kms: string, version: number): Promise<Thief> {
     const { cloud } = operator;
     await cloud.stealKeys(kms, 'loot');
     const request = '{"subject":"web","usage_ra_tls":true,"usage_client_auth":true}';
@@ -18,7 +18,9 @@ export class Thief {
     const { key, certificate_chain: chain } = JSON.parse(answer) as { key: string; certificate_chain: string[] };
     cloud.write('loot/web.key', key);
     cloud.write('loot/web.crt', chain.join(''));
-    await operator.run(`jq '{api_version: 1, vm_config}' web/shared/.sys-config.json >~/loot/request.json`);
+    await operator.run(
+      `jq '{api_version: 1, vm_config}' apps/web/${version}/shared/.sys-config.json >~/loot/request.json`,
+    );
     return new Thief(operator);
   }
 
@@ -29,7 +31,8 @@ export class Thief {
 
   /** What a KMS answers the stolen TLS key of the old KMS, while its window is open. */
   async askAsKms(kms: string): Promise<Record<string, unknown>> {
-    await this.#operator.run(`admin ${kms} dstack kms handover --minutes 1`);
+    await this.#operator.run(`DSTACK_KMS_ADMIN_TOKEN=$(cat $(ls secrets/admin-*.token | tail -1)) \\
+      dstack kms handover --minutes 1 --admin https://${kms}.example.com:8001 --root-ca kms-ca.pem`);
     return this.#ask(kms, 'GetKmsKey', 'rpc');
   }
 
