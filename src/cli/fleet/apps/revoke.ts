@@ -27,12 +27,16 @@ export async function revoke(run: Run, targets: readonly string[]): Promise<read
         `${target} names no application of this fleet. Give one such as web or web@1, as \`dstack fleet status\` lists them`,
       );
     // A repeated command must not propose again what the signers have just cancelled.
-    const isDue = due.some(
-      (edit) =>
-        'after' in edit && edit.name === name && String('number' in edit ? edit.number : undefined) === String(number),
+    const isDue = (one: number | null): boolean =>
+      due.some((edit) => 'after' in edit && edit.name === name && ('number' in edit ? edit.number : null) === one);
+    const named = number === undefined ? null : Number(number);
+    // A revocation of all versions that is under way leaves out those that were asked for since.
+    const numbers = named === null && isDue(null) ? versionsAfterRevocation(app) : [named];
+    const after = lastChangeNumber(fleet);
+    apps.set(
+      name,
+      numbers.filter((one) => !isDue(one)).reduce((asked, one) => withRevocation(name, asked, one, after), app),
     );
-    if (!isDue)
-      apps.set(name, withRevocation(name, app, number === undefined ? null : Number(number), lastChangeNumber(fleet)));
   }
   await saveApps(fleet, apps);
   const wait = await continueRevocations(run);
@@ -51,6 +55,12 @@ export async function revoke(run: Run, targets: readonly string[]): Promise<read
       REPEAT,
     );
   return [`Revoked ${names}. Running instances keep the keys they have. ${LOSE_MUTUAL_TLS}`, ...others];
+}
+
+function versionsAfterRevocation({ versions, revocation }: App): number[] {
+  return versions.flatMap(({ number, wasAllowed, request }) =>
+    number > (revocation?.upTo ?? 0) && (wasAllowed || request !== null) ? [number] : [],
+  );
 }
 
 /** @param number null for all versions */

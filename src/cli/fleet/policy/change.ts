@@ -169,7 +169,8 @@ export function hasDecision(edits: readonly Edit[], edit: Edit): boolean {
 
 function decisionOf(edit: Edit): string {
   if (edit.kind === 'remove-other-kmss') return JSON.stringify([edit.kind, edit.kept.toSorted()]);
-  if (edit.kind === 'remove-other-versions') return JSON.stringify([edit.kind, edit.appId, edit.kept.toSorted()]);
+  // A version that is asked for meanwhile joins `kept`, and must not start the revocation's delay again.
+  if (edit.kind === 'remove-other-versions') return JSON.stringify([edit.kind, edit.appId, edit.after]);
   if ('composeHash' in edit) return JSON.stringify([edit.kind, edit.appId, edit.composeHash]);
   if (edit.kind === 'allow-device' || edit.kind === 'create-app' || edit.kind === 'raise-delay')
     return JSON.stringify(edit);

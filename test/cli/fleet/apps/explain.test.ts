@@ -3,8 +3,10 @@ import { appendFileSync, readFileSync, rmSync, writeFileSync } from 'node:fs';
 import { join } from 'node:path';
 import { expect, it, vi } from 'vitest';
 import { readMachines } from '../../../../src/cli/fleet/folder/machines.js';
+import { trustedRoots } from '../../../../src/cli/shared/fleet-folder/roots.js';
 import { type AbiValue, contractFunction, type Hex } from '../../../../src/kms/policy/chain/abi.js';
 import { startFleetOnChain } from '../../../support/fleet/fleet-on-chain.js';
+import { eifOf } from '../../../support/machine/cloud/laptop/eif.js';
 
 vi.setConfig({ testTimeout: 400_000 });
 const { practice, node, governance, operator, workloads, importFile, explain, finish } = await startFleetOnChain();
@@ -42,7 +44,10 @@ it('names the first machine, and believes no record of a measurement', async () 
 
 it('verifies the root from its evidence, and names a new application', async () => {
   await practice.deploy('a');
-  expect(await operator.run('apply', 4)).toContain('Change 2: register root epoch 0, allow the KMS b, and create web.');
+  appendFileSync(practice.fleetFile, '\n[app.signer]\nenclave = "signer.eif"\n');
+  expect(await operator.run('apply', 4)).toContain(
+    'Change 2: register root epoch 0, allow the KMS b, create web, and create signer.',
+  );
   await expectAccounted(
     'changes/2.json',
     'root epoch 0, made by the KMS a, as verified from roots/0.json',
@@ -63,12 +68,16 @@ it('verifies the root from its evidence, and names a new application', async () 
 it('hashes a version again, and finds its application on the chain', async () => {
   await practice.deploy('b');
   await finish('apply');
-  await operator.run('allow web', 4);
+  const settings = readFileSync(join(practice.directory, 'apps/signer/agent.toml'), 'utf8');
+  expect(settings).toContain(`key_provider_id = "${trustedRoots(practice)[0]?.ca_pubkey}"`);
+  writeFileSync(join(practice.directory, 'signer.eif'), eifOf({ tag: settings, command: [], environment: [] }));
+  expect(await operator.run('allow web signer', 4)).toContain('allow web@1 on tdx, allow signer@1 on nitro, and raise');
   await expectAccounted(
     'changes/3.json',
     'the application web, created under that name',
     'web@1, hashed from apps/web/1/app-compose.json, which pins root epoch 0',
     'an OS image of web, stated in the dstack-app.toml',
+    'signer@1, measured from',
     'the delay of 5 s',
   );
   const manifest = 'apps/web/1/app-compose.json';

@@ -1,0 +1,39 @@
+// The proofs for a machine on real hardware. apps/explain.test.ts has those of simulated ones, through the command.
+import { rmSync } from 'node:fs';
+import { join } from 'node:path';
+import { expect, it } from 'vitest';
+import { retireMachine } from '../../../../src/cli/fleet/folder/machines.js';
+import { describeMachine, measurementsOf } from '../../../../src/cli/fleet/machines/machines.js';
+import { FolderProofs } from '../../../../src/cli/fleet/policy/folder-proofs.js';
+import { readFleetFile, type ReplicaEntry } from '../../../../src/cli/shared/fleet-file/fleet-file.js';
+import { writeFleet } from '../../../support/fleet/production-file.js';
+
+async function described() {
+  const fleet = readFleetFile(writeFleet());
+  const facts = { tokenHash: '0'.repeat(64), expectedRoot: null, peers: [] };
+  const machine = await describeMachine(fleet, fleet.replicas[0] as ReplicaEntry, facts);
+  return { fleet, machine, measurement: String(machine.measurement) };
+}
+
+it('computes both measurements and the OS image again', async () => {
+  const { fleet, machine } = await described();
+  const proofs = new FolderProofs(fleet);
+  const source = 'computed from machines/kms-a/app-compose.json and the fleet file';
+  const answers = await Promise.all(measurementsOf(machine).map((one) => proofs.kms(one)));
+  expect(answers).toEqual([1, 2].map(() => ({ name: 'the KMS kms-a', source })));
+  expect(await proofs.osImage(String(machine.osImage))).toEqual({ name: 'the OS image of kms-a', source });
+});
+
+it('bars a retired machine', async () => {
+  const { fleet, machine, measurement } = await described();
+  await retireMachine(fleet, machine);
+  expect(await new FolderProofs(fleet).kms(measurement)).toMatchObject({ bar: 'it is retired' });
+});
+
+it('does not fall back on the record where the OS image is missing', async () => {
+  const { fleet, measurement } = await described();
+  rmSync(join(fleet.directory, 'dstack-0.6.4'), { recursive: true });
+  expect(await new FolderProofs(fleet).kms(measurement)).toEqual({
+    doubts: [expect.stringContaining('It is recorded as the KMS kms-a, but')],
+  });
+});
