@@ -56,7 +56,7 @@ export class Workloads {
     const answer = await call(await attestedPair(guest, { cert: String(cert), key: String(key) }), 'GetKey', {
       name: 'data',
     });
-    return String(answer.key ?? answer.error);
+    return String(answer['key'] ?? answer['error']);
   }
 
   /** Waits until that replica follows the policy, and returns the key. */

@@ -161,7 +161,11 @@ export const fleetSchema = z.strictObject({
   }).optional(),
   gcp: gcpTable.optional(),
   timelock: timelockTable.optional(),
-  app: z.record(nameValue, appTable).default({}),
+  app: z
+    .record(nameValue, appTable, {
+      error: (issue) => (issue.code === 'invalid_key' ? issue.issues[0]?.message : undefined),
+    })
+    .default({}),
   machine: shape
     .extend({
       /** `true` in a [practice fleet](docs/reference/fleet-file.md#a-practice-fleet). A replica cannot override it. */

@@ -1,0 +1,235 @@
+// The planner is pure, so each need of a step is shown by two situations that differ only in that need.
+import { describe, expect, it } from 'vitest';
+import { type Code, finding } from '../../../../src/cli/fleet/finding.js';
+import { keyOf, plan, type Rule } from '../../../../src/cli/fleet/planner/plan.js';
+import { RULES } from '../../../../src/cli/fleet/planner/rules.js';
+import {
+  type Described,
+  isHold,
+  isStep,
+  type Situation,
+  type Step,
+} from '../../../../src/cli/fleet/planner/situation.js';
+import type { Edit } from '../../../../src/cli/fleet/policy/change.js';
+import type { PolicyView, Wait } from '../../../../src/cli/fleet/policy/policy.js';
+import { type Replica, serves } from '../../../../src/cli/fleet/state/replicas.js';
+import type { ReplicaEntry } from '../../../../src/cli/shared/fleet-file/entries.js';
+import { held, lost, replica, rootOf } from '../../../support/fleet/pictures.js';
+
+const serving = (name: string): Replica => replica(name, { isAdopted: false, measurement: name });
+const waiting = (name: string, pin: string | null = '00'): Replica => ({ ...lost(name, pin), measurement: name });
+const [A, B] = [serving('a'), serving('b')];
+const entryOf = (name: string): ReplicaEntry => ({ name, url: '', admin: '', isAdopted: false, shape: {} });
+const waitOf = (code: Code, subject = ''): Wait => ({ ...finding(code, subject, ''), who: 'signers' });
+const FACTS = { osImage: null, device: null, firstPlatforms: null };
+const VERSION = { kind: 'allow-version', name: 'web', number: 1 } as Edit;
+
+const policyOf = (measurements: readonly string[], keys = ['00']): PolicyView => ({
+  roots: { current: 0, keys },
+  kmss: measurements.map((measurement) => ({ measurement, isInForce: true })),
+  changes: [],
+  versions: new Map(),
+  hasApplications: false,
+  doubts: [],
+  isComplete: true,
+  canStay: false,
+});
+
+/** @param fresh the names of the machines that the policy has not had yet */
+function situationOf(replicas: readonly Replica[], more: Partial<Situation> = {}, fresh: string[] = []): Situation {
+  const described = replicas.map((one): Described => {
+    const [measurements, wasAllowed] = [one.measurement === null ? [] : [one.measurement], !fresh.includes(one.name)];
+    const isDue = !wasAllowed && measurements.length > 0;
+    const edits: Edit[] = isDue ? [{ kind: 'allow-kms', name: one.name, measurements, ...FACTS }] : [];
+    return { replica: one, measurements, wasAllowed, edits };
+  });
+  return {
+    entries: replicas.map(({ name }) => entryOf(name)),
+    hasAdoptedEntry: false,
+    machines: replicas,
+    described,
+    replicas,
+    sources: replicas,
+    unlisted: [],
+    retired: [],
+    presence: new Map(),
+    findings: [],
+    differences: [],
+    roots: [rootOf(0)],
+    firstSafeEpoch: 0,
+    readyWithAllRoots: replicas.filter(serves),
+    hasTwoCopies: true,
+    canBackUp: true,
+    isBackupUnknown: false,
+    allowed: policyOf(described.flatMap((one) => (one.wasAllowed ? one.measurements : []))),
+    hasOpenChange: false,
+    creations: [],
+    allowances: [],
+    hasHadVersion: false,
+    ...more,
+  };
+}
+
+const CHECKS = ['prepare', 'check-lockouts', 'identify', 'check-names', 'confirm'];
+
+function inWords(step: Step): string {
+  if (step.step === 'change')
+    return step.change.edits.map((edit) => `${edit.kind} ${Reflect.get(edit, 'name') ?? ''}`.trim()).join(', ');
+  const [kind, to, states] = JSON.parse(keyOf(step)) as [string, string, string[][]];
+  return [kind, ...states.map(([name]) => name), to].join(' ').trim();
+}
+
+/**
+ * Plans until no step is left, in a situation that no step changes. Returns the steps but for the checks, and the hold.
+ * @param waits by the words of a step, the wait with which it ends
+ */
+function stepsIn(situation: Situation, waits: Record<string, Wait> = {}, rules: readonly Rule[] = RULES.apply) {
+  const [outcomes, taken] = [new Map<string, Wait[]>(), new Array<string>()];
+  for (;;) {
+    const items = plan(rules, situation, outcomes);
+    const steps = items.filter(isStep);
+    if (steps.length === 0) return [...taken, ...items.filter(isHold).map(({ hold }) => `hold: ${hold}`)];
+    for (const step of steps) {
+      const wait = waits[inWords(step)];
+      outcomes.set(keyOf(step), wait === undefined ? [] : [wait]);
+      if (!CHECKS.includes(step.step)) taken.push(inWords(step));
+    }
+  }
+}
+
+const NO_ROOT = { roots: [], allowed: policyOf([], []) };
+
+it('has nothing to do for a fleet that matches its file', () => {
+  expect(stepsIn(situationOf([A, B]))).toEqual([]);
+});
+
+describe('describe and deploy', () => {
+  const entries = ['a', 'b', 'c'].map(entryOf);
+
+  it('need a verified root, except for the first machine', () => {
+    expect(stepsIn(situationOf([], { ...NO_ROOT, entries }))).toEqual(['describe a']);
+    expect(stepsIn(situationOf([waiting('a', null)], { ...NO_ROOT, entries }, ['a']))).toEqual(['allow-kms a']);
+    expect(stepsIn(situationOf([A], { entries }))).toEqual(['describe b c']);
+    const allowed = policyOf(['a'], ['another root']);
+    expect(stepsIn(situationOf([A], { entries, allowed }))).toEqual(['hold: unverified-root']);
+  });
+
+  it('close a machine without keys', () => {
+    const presence = new Map([['b', 'open' as const]]);
+    expect(stepsIn(situationOf([A, waiting('b')], { presence }))).toEqual(['bring b closed', 'join b']);
+  });
+});
+
+describe('allowing a KMS', () => {
+  it('needs its identity', () => {
+    const unverified = { ...waiting('b'), state: 'unverified', code: 'DOWN', why: '', measurement: null } as const;
+    expect(stepsIn(situationOf([A, unverified], {}, ['b']))).toEqual(['bring b closed']);
+    expect(stepsIn(situationOf([A, waiting('b')], {}, ['b']))).toEqual(['allow-kms b']);
+  });
+
+  it('shares one change with all else that is due', () => {
+    const more: Partial<Situation> = {
+      roots: [{ ...rootOf(0), attestation: '00' }],
+      allowed: policyOf(['a'], []),
+      creations: [{ kind: 'create-app', name: 'web' }],
+    };
+    expect(stepsIn(situationOf([A, waiting('b'), waiting('c')], more, ['b', 'c']))).toEqual([
+      'register-root, allow-kms b, allow-kms c, create-app web',
+    ]);
+  });
+
+  it('is not repeated for one that has left the policy', () => {
+    expect(stepsIn(situationOf([A, B], { allowed: policyOf(['a']) }))).toEqual(['hold: no-longer-allowed']);
+  });
+});
+
+describe('the bootstrap', () => {
+  const first = waiting('a', null);
+
+  it('needs a machine that is allowed', () => {
+    expect(stepsIn(situationOf([first], { roots: [], allowed: policyOf(['a'], []) }))).toEqual(['bootstrap a']);
+    expect(stepsIn(situationOf([first], NO_ROOT, ['a']))).not.toContain('bootstrap a');
+  });
+
+  it.each<[string, Replica, Partial<Situation>]>([
+    ['the policy has a root', first, { allowed: policyOf(['a']) }],
+    ['the policy has another KMS', first, { allowed: policyOf(['a', 'other'], []) }],
+    ['a machine pins a root', waiting('a'), {}],
+    ['a replica is to be adopted', first, { hasAdoptedEntry: true }],
+  ])('makes no root if %s', (_, machine, more) => {
+    const situation = situationOf([machine], { roots: [], allowed: policyOf(['a'], []), ...more });
+    expect(stepsIn(situation)).toEqual(['hold: second-root']);
+  });
+});
+
+describe('a join', () => {
+  it('needs both machines allowed', () => {
+    expect(stepsIn(situationOf([A, waiting('b')]))).toEqual(['join b']);
+    expect(stepsIn(situationOf([A, waiting('b')], {}, ['b']))).not.toContain('join b');
+    expect(stepsIn(situationOf([A, waiting('b')], { allowed: policyOf(['b']) }))).toEqual(['hold: no-longer-allowed']);
+  });
+
+  it('needs the holders without a source', () => {
+    const findings = [finding('KEYS_LOST', 'b', '')];
+    expect(stepsIn(situationOf([waiting('b')], { findings }))).toEqual(['hold: needs-holders']);
+  });
+
+  it('moves no key while an address leads to a wrong machine', () => {
+    const findings = [finding('OTHER_MACHINE', 'a', '')];
+    expect(stepsIn(situationOf([A, waiting('b')], { findings }))).toEqual(['hold: faults']);
+  });
+
+  it('is not planned under a leaked root', () => {
+    expect(stepsIn(situationOf([waiting('c')], { sources: [A] }), {}, RULES.newMachines)).toEqual([]);
+  });
+});
+
+it('has a replica fetch a root only from a source that it reaches', () => {
+  const ahead = replica('a', { isAdopted: false, measurement: 'a' }, { roots: held('current', 'registered') });
+  expect(stepsIn(situationOf([ahead, B]))).toEqual(['fetch b']);
+  const closed = { presence: new Map([['a', 'closed' as const]]), hasTwoCopies: false, canBackUp: false };
+  expect(stepsIn(situationOf([ahead, B], closed))).toEqual([]);
+});
+
+it.each(['BACKUP_DUE', 'CONTROL_NOT_SAVED'] as const)('backs up after %s, if there are holders', (code) => {
+  const findings = [finding(code, '', '')];
+  expect(stepsIn(situationOf([A, B], { findings }))).toEqual(['back-up']);
+  expect(stepsIn(situationOf([A, B], { findings, canBackUp: false }))).toEqual([]);
+});
+
+it('opens a replica only when its root has a second copy, and has not leaked', () => {
+  const presence = new Map([['a', 'closed' as const]]);
+  expect(stepsIn(situationOf([A], { presence }))).toEqual(['bring a open']);
+  expect(stepsIn(situationOf([A], { presence, hasTwoCopies: false }))).toEqual(['back-up']);
+  expect(stepsIn(situationOf([A], { presence, firstSafeEpoch: 1 }))).toEqual([]);
+});
+
+it('allows the first version only with two copies of the root, and after every replica', () => {
+  const steps = (...given: Parameters<typeof situationOf>) =>
+    stepsIn(situationOf(...given), { 'allow-version web': waitOf('ALLOW_VERSIONS') }, RULES.allow);
+  const allowances = [VERSION];
+  expect(steps([A, B], { allowances })).toEqual(['allow-version web']);
+  expect(steps([A], { allowances, hasTwoCopies: false })).toEqual(['hold: one-copy']);
+  expect(steps([A, B, waiting('c')], { allowances }, ['c'])).toEqual(['hold: set-up-open']);
+});
+
+describe('retiring a machine', () => {
+  const unlisted = [serving('old')];
+
+  it('needs two copies left', () => {
+    expect(stepsIn(situationOf([A, B], { unlisted }))).toEqual(['retire old']);
+    expect(stepsIn(situationOf([A], { unlisted }))).toEqual(['hold: too-few-to-retire']);
+  });
+
+  it('needs its names moved', () => {
+    expect(stepsIn(situationOf([A, B], { unlisted }), { 'check-names a b': waitOf('NAME_NOT_POINTED') })).toEqual([]);
+  });
+
+  it('does not wait for a version', () => {
+    const situation = situationOf([A, B], { unlisted, allowances: [VERSION] });
+    expect(stepsIn(situation, { 'allow-version web': waitOf('ALLOW_VERSIONS') })).toEqual([
+      'allow-version web',
+      'retire old',
+    ]);
+  });
+});
