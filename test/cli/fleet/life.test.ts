@@ -127,7 +127,9 @@ it('leaves a leaked root and a prepared one in four commands', async () => {
     new RegExp(`g to h.*${APP.composeHash}.*--revoke`, 's'),
   );
   expect(practice.log('g')).toContain('ListRootEpochs');
-  expect(await operator.key(operator.portOf('h'))).toContain('a root has leaked');
+  expect(await operator.key(operator.portOf('h'))).toContain('compose hash not allowed');
+  await operator.allowApp();
+  await expect.poll(() => operator.key(operator.portOf('h'))).toContain('a root has leaked');
   expect(await operator.key(Number(addresses[0]))).not.toMatch(/^[0-9a-f]{64}$/);
   await operator.editPolicy(`allow --app-id ${APP.appId} --compose-hash ${'ab'.repeat(32)}`);
   await operator.runKilled('rotate --leaked --revoke');

@@ -5,7 +5,7 @@ import { readApps } from '../folder/apps.js';
 import { listsOf } from '../policy/chain-lists.js';
 import { DEPLOY_AGAIN, finding, PersonMustAct } from '../finding.js';
 import { readMachines } from '../folder/machines.js';
-import { type Leak, recordsOf } from '../../shared/fleet-folder/records.js';
+import { type Leak, recordsOf, saveLeak } from '../../shared/fleet-folder/records.js';
 import { type Root, trustedRoots } from '../../shared/fleet-folder/roots.js';
 import { closeHandoverWindows, finishSetup, provision, rootInSetupOf, sourceAmong } from '../machines/handover.js';
 import { demandOldMachine } from './leak-source.js';
@@ -13,6 +13,7 @@ import { lookAt } from '../state/look.js';
 import { measurementsOf } from '../machines/machines.js';
 import { changePolicy, readPolicy } from '../policy/change-policy.js';
 import { activation, type Change, registration } from '../policy/change.js';
+import { allowedComposeHashes } from '../policy/store-contents.js';
 import { answersOnAdminPort, listedNamesByMeasurement, type Replica, serves } from '../state/replicas.js';
 import { refused, type Run } from '../run.js';
 import { isSameRoot, trustRootInSetup } from '../state/trusted-roots.js';
@@ -93,6 +94,7 @@ async function joinAndCreateRoot(run: Run, maker: Replica, old: readonly Replica
 
 /** Puts the new root in force, and checks that the new machines know of the leak. */
 export async function activateAfterLeak(run: Run, epoch: number, root: Root): Promise<void> {
+  await noteRemovals(run);
   await changePolicy(run, await replacement(run, epoch, root), () => newMachinesBehind(run));
   // The request for the root was plain HTTP, so somebody could have removed the mention of the leak from it.
   for (const { name, port } of (await lookAt(run, 'listed')).filter(answersOnAdminPort))
@@ -100,6 +102,14 @@ export async function activateAfterLeak(run: Run, epoch: number, root: Root): Pr
       throw refused(
         `${name} does not have the verified root with its leak record. Replace every replica in ${run.fleet.path} by a new one, and repeat this command`,
       );
+}
+
+/** Comes before the activation, since the policy no longer shows these versions afterwards. */
+async function noteRemovals({ fleet }: Run): Promise<void> {
+  const { leak } = recordsOf(fleet);
+  const allowed = (await allowedComposeHashes(fleet)).filter((hash) => leak?.versions.includes(hash));
+  if (leak !== null && allowed.length > 0)
+    await saveLeak(fleet, { ...leak, removed: [...new Set([...(leak.removed ?? []), ...allowed])] });
 }
 
 /** One change removes the old machines and versions and activates the root, so that none is ever allowed beside the new root. */

@@ -174,7 +174,10 @@ async function recordLeak(run: Run): Promise<Leak> {
   await distrustPendingRoot(fleet);
   await discardTokens(fleet, leakedEpoch + 1);
   await discardTokenKeys(fleet);
-  const leak = { rootEpoch: leakedEpoch + 1, machines, versions: await allowedComposeHashes(fleet) };
+  // The policy no longer shows the versions that an unfinished leak has removed.
+  const { removed = [] } = recordsOf(fleet).leak ?? {};
+  const versions = [...new Set([...removed, ...(await allowedComposeHashes(fleet))])];
+  const leak = { rootEpoch: leakedEpoch + 1, machines, versions, ...(removed.length > 0 && { removed }) };
   await saveLeak(fleet, leak);
   return leak;
 }
@@ -270,7 +273,7 @@ async function activateAndBackUp(run: Run, epoch: number, root: Root, isActive: 
  * The last step: removes leak.json, and returns the closing sentences.
  * @throws PersonMustAct while a version from before the leak is allowed or could be allowed again, or an application is on a leaked root
  */
-async function finishLeakSteps(run: Run, { rootEpoch, versions }: Leak): Promise<readonly string[]> {
+async function finishLeakSteps(run: Run, { rootEpoch, versions, removed = [] }: Leak): Promise<readonly string[]> {
   const { fleet } = run;
   const picture = await withDetails(await demandWorkingFleet(run));
   await demandOnlyNewKmss(run);
@@ -281,7 +284,7 @@ async function finishLeakSteps(run: Run, { rootEpoch, versions }: Leak): Promise
   const leaked = new Set(versions);
   const stillAllowed = (await allowedVersions(fleet)).filter(({ hash }) => leaked.has(hash));
   const onLeakedRoot = about(judge(picture), 'applications');
-  const unbarred = await unbarredVersions(fleet, versions);
+  const unbarred = await unbarredVersions(fleet, removed);
   if (stillAllowed.length > 0 || unbarred.length > 0 || onLeakedRoot.length > 0)
     throw askToMoveApplications(
       fleet,

@@ -32,14 +32,9 @@ export async function allowedComposeHashes(fleet: FleetFile): Promise<string[]> 
   return [...new Set((await allowedVersions(fleet)).map(({ hash }) => hash))];
 }
 
-/** Those of these compose hashes that no record of a leak bars, so that an editor could allow them. */
+/** Those of these compose hashes that the policy does not list as leaked, so that an editor could allow them. */
 export async function unbarredVersions(fleet: FleetFile, hashes: readonly string[]): Promise<string[]> {
-  const policy = await policyOf(fleet);
-  if (policy === null) return [];
-  const ofApps = [...(policy.apps?.values() ?? [])].flatMap((entry) =>
-    typeof entry === 'string' ? [] : (entry.leak?.composeHashes ?? []),
-  );
-  const barred = new Set([...(policy.general?.leakedComposeHashes ?? []), ...ofApps]);
+  const barred = new Set((await policyOf(fleet))?.general?.leakedComposeHashes);
   // A hash of another length never matched, and cannot be barred.
   return hashes.filter((hash) => /^[0-9a-f]{64}$/.test(hash) && !barred.has(hash));
 }

@@ -22,6 +22,8 @@ const leakSchema = z.object({
   machines: z.array(z.string()),
   /** The compose hashes that were allowed under the leaked root. */
   versions: z.array(z.string()),
+  /** Those of them that the activation takes out of a store. The steps end only when these are barred for good. */
+  removed: z.array(z.string()).optional(),
 });
 
 const appEpochSchema = z.object({
