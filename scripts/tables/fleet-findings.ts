@@ -11,7 +11,7 @@ const PARTS: Readonly<Record<string, readonly Row[]>> = {
   state: [
     {
       codes: ['OTHER_MACHINE'],
-      text: 'An address leads to another machine, the admin port is not that of the KMS at `url`, or the root is unknown.',
+      text: 'An address leads to another machine, the admin port is not that of the KMS at `url`, or the root is unknown. On Google Cloud, it also means that the evidence of a machine was refused.',
     },
     {
       codes: ['SAME_MACHINE'],
@@ -124,6 +124,18 @@ const PARTS: Readonly<Record<string, readonly Row[]>> = {
       text: 'A machine has left the file, or a handover window is open.',
     },
     {
+      codes: ['NOT_OPEN'],
+      text: 'A replica on Google Cloud serves, and the firewall still keeps applications out. `apply` opens it once the current root has a second copy.',
+    },
+    {
+      codes: ['NAME_NOT_POINTED'],
+      text: 'On Google Cloud, the DNS name of this replica does not lead to its machine. With an empty subject, `kms-a` or `kms-b` does not lead to a ready replica of its own. The text has the address.',
+    },
+    {
+      codes: ['NOT_DELETED'],
+      text: 'A retired machine still exists on Google Cloud. The text has the commands that delete it.',
+    },
+    {
       codes: ['OUTDATED'],
       text: '`fleet.toml` has changed since a machine was described, or the machine is from before dstack-node 0.8.',
     },
@@ -137,7 +149,7 @@ const PARTS: Readonly<Record<string, readonly Row[]>> = {
     },
     {
       codes: ['APPLICATIONS_ON_LEAKED_ROOT'],
-      text: 'An application stays on a leaked root.',
+      text: 'An application stays on a leaked root. Or a contract has an application that `fleet.toml` does not name, which stops the activation after a leak. Name it, or give `--without <application id>`.',
     },
     {
       codes: ['VERSION_FROM_BEFORE_LEAK'],
@@ -161,7 +173,7 @@ const PARTS: Readonly<Record<string, readonly Row[]>> = {
     },
     {
       codes: ['WARNING'],
-      text: 'A replica warns, needs a restart, has an audit alarm, or runs another release than the others.',
+      text: "A replica warns, needs a restart, has an audit alarm, or runs another release than the others. With the subject `policy`, a contract's owner or delay is weaker than `[timelock]` says, or an application is not confined to its platform.",
     },
     {
       codes: ['BACKUP_DUE'],
@@ -211,9 +223,10 @@ const PARTS: Readonly<Record<string, readonly Row[]>> = {
         'REPLACE_LEAKED_ROOT',
         'SET_APP_EPOCH',
         'MARK_APP_LEAK',
+        'ALLOW_VERSIONS',
         'REVOKE_VERSIONS',
       ],
-      text: 'Under a contract, [this change waits](docs/guides/on-chain-policy.md#with-a-fleet). Its `who` is `you`, `signers` or `chain`, and `until` is the time, if that is known. Under a third-party policy service, make the change yourself.',
+      text: 'Under a contract, [this change waits](docs/guides/on-chain-policy.md#with-a-fleet). Its `who` is `you`, `signers` or `chain`, and `until` is the time, if that is known. Under a third-party policy service, make the change yourself. `status` also gives the last two codes for a request of `allow` or `revoke` that the policy lacks.',
     },
     {
       codes: ['CHANGE_CANCELLED'],
@@ -245,7 +258,7 @@ const PARTS: Readonly<Record<string, readonly Row[]>> = {
     },
     {
       codes: ['POLICY_NOT_CHECKED'],
-      text: 'The commands do not read what the contracts of applications or a third-party service allow, or they could not read all of DstackKms. Check it yourself, and give `--without policy` to `status`. On a chain, give it to the last step after a leak too.',
+      text: 'The commands cannot read all that the policy allows, as under a third-party service, for an application that `fleet.toml` does not name, or after a failed [search for events](docs/guides/on-chain-policy.md#searches-for-events). Check it yourself, and give `--without policy` to `status`. That option lets no activation pass a failed search.',
     },
     {
       codes: ['NO_ADMIN_PORT', 'LOG_NOT_SAVED', 'ROOT_NOT_FETCHED'],

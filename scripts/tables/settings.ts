@@ -40,6 +40,7 @@ function layersOf(schema: z.core.$ZodType): z.core.$ZodType[] {
 function keysIn(schema: z.core.$ZodType, parent: string): Key[] {
   const inner = layersOf(schema).at(-1);
   if (inner instanceof z.ZodArray) return keysIn(inner.element, `${parent}[]`);
+  if (inner instanceof z.ZodRecord) return keysIn(inner.valueType, `${parent}.<name>`);
   if (inner instanceof z.ZodUnion) return inner.options.flatMap((option) => keysIn(option, parent));
   if (!(inner instanceof z.ZodObject)) return [];
   return Object.entries<z.core.$ZodType>(inner.shape).flatMap(([name, value]) => {
