@@ -33,7 +33,6 @@ it('the practice host follows the page, and has the same keys after a restart', 
   await nextCommand().finally(() => dev.process.kill('SIGCONT'));
   await says('kms-d has booted');
   await nextCommand();
-  await nextCommand();
   await says('the guest agent has its keys');
   expect(readFileSync(join(cwd, 'agent/sys-config.json'), 'utf8')).toContain(`localhost:${port}`);
 

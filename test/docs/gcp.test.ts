@@ -1,4 +1,4 @@
-// The remedies of the page that need no machines. test/cloud has the others.
+// The remedies of the page that need no machines.
 import { readFileSync, rmSync } from 'node:fs';
 import { generateX25519Identity, identityToRecipient } from 'age-encryption';
 import { parse as parseToml } from 'smol-toml';
@@ -22,21 +22,23 @@ import { kmsForEveryPlatform, RELEASED } from '../support/kms/every-release.js';
 import { post } from '../support/kms/onboard-client.js';
 import { Replica } from '../support/kms/replica.js';
 import { chainGovernance } from '../support/kms/rotation.js';
+import { blocksOf } from '../support/page.js';
 import { requireProgram } from '../support/require-program.js';
 
 const app = testApp('a workload on GCP');
 const kmsApp = testApp('a KMS on GCP');
 const A_KEY = /^[0-9a-f]{64}$/;
+const LIST = String(blocksOf(GCP, 'Give a KMS the list').find(({ language }) => language === 'toml')?.text);
 
 beforeEach((context) => requireProgram(context, 'jq'));
 
-function pull(workstation: Workstation, { disk, stub }: Boot = {}): void {
-  workstation.write('dstack-cloud-0.6.0/disk.raw', smallDisk(disk, stub));
-  workstation.write('dstack-cloud-0.6.0/auth_hash.txt', `${imageHashOf(stub)}\n`);
+function pull(workstation: Workstation, { disk, stub }: Boot = {}, image = 'dstack-cloud-0.6.0'): void {
+  workstation.write(`${image}/disk.raw`, smallDisk(disk, stub));
+  workstation.write(`${image}/auth_hash.txt`, `${imageHashOf(stub)}\n`);
 }
 
 async function listOf(boot: Boot, workstation = new Workstation()): Promise<object> {
-  pull(workstation, boot);
+  pull(workstation, boot, 'dstack-0.6.6');
   await workstation.follow('List the registers of an image');
   return JSON.parse(workstation.read('images.json')) as object;
 }
@@ -74,17 +76,14 @@ async function kmsOf(composeFile: string, evidence: EvidenceSource): Promise<Rep
   return replica;
 }
 
-async function described(workstation: Workstation, name: string, boot: Boot = {}): Promise<Replica> {
-  await workstation.run(`REPLICAS+=' ${name}' && describe_kms ${name} us-central1-a`);
-  return kmsOf(workstation.read(`${name}/docker-compose.yaml`), bootedDisk(kmsApp, boot));
+function described(workstation: Workstation, boot: Boot = {}): Promise<Replica> {
+  return kmsOf(workstation.describe(), bootedDisk(kmsApp, boot));
 }
 
 /** @returns the root public key, which later machines pin */
 async function bootstrap(workstation: Workstation, replica: Replica): Promise<string> {
-  const root = await replica.makeKeys();
-  workstation.write('root-0.json', JSON.stringify({ k256_pubkey: root }));
-  await workstation.run('pin_root root-0.json');
-  return root;
+  workstation.root = await replica.makeKeys();
+  return workstation.root;
 }
 
 /** The key, or the refusal. */
@@ -159,7 +158,7 @@ describe('listed registers', () => {
   it('stop an add-on that a newer stub lets pass, and the list follows to another image', async () => {
     const workstation = new Workstation();
     const newer = { stub: '258' };
-    const first = await described(workstation, 'kms-1');
+    const first = await described(workstation);
     await bootstrap(workstation, first);
     const key = await keyOf(first);
     expect(key).toMatch(A_KEY);
@@ -167,8 +166,8 @@ describe('listed registers', () => {
     expect(await keyOf(first, { ...newer, hasAddOn: true })).toBe(key);
 
     workstation.write('old.json', JSON.stringify(await listOf({}, workstation)));
-    await workstation.follow('Give a KMS the list', 1);
-    const second = await described(workstation, 'kms-2');
+    workstation.settings = LIST;
+    const second = await described(workstation);
     const request = { source_url: first.url, domain: 'localhost' };
     expect((await post(second.port, 'Onboard', request)).body['error']).toContain(
       'only while an administrator lets it',
@@ -179,8 +178,7 @@ describe('listed registers', () => {
 
     await listOf(newer, workstation);
     await workstation.run('jq -s add old.json images.json >both.json && mv both.json images.json');
-    await workstation.follow('Give a KMS the list', 1);
-    const third = await described(workstation, 'kms-3');
+    const third = await described(workstation);
     expect(await join(third, second)).toBe(true);
     expect([await keyOf(third), await keyOf(third, newer)]).toEqual([key, key]);
     expect(await keyOf(third, { ...newer, hasAddOn: true })).toContain('they differ in');
@@ -193,8 +191,8 @@ describe('listed registers', () => {
       '<public key of escrow>': await identityToRecipient(identities[1]),
     });
     await listOf({}, workstation);
-    await workstation.follow('Give a KMS the list', 1);
-    const listing = await described(workstation, 'kms-1');
+    workstation.settings = LIST;
+    const listing = await described(workstation);
     const root = await bootstrap(workstation, listing);
     const key = await keyOf(listing);
     expect(key).toMatch(A_KEY);
@@ -202,8 +200,8 @@ describe('listed registers', () => {
 
     const updated = { isUpdated: true };
     expect(await keyOf(listing, updated)).toContain('they differ in rtmr1');
-    await workstation.follow('If the registers have changed');
-    const restored = await described(workstation, 'kms-3', updated);
+    workstation.settings = '';
+    const restored = await described(workstation, updated);
     expect(await join(restored, listing)).toContain('they differ in rtmr1');
     const options = [
       ['--backup', workstation.path('backup.json'), '--identity', '-', '--expected-root', root],

@@ -1,62 +1,61 @@
-// The folder of docs/guides/cloud.md after its step 3, without a cloud. Its commands can describe machines, but deploy none.
+// The folder of a fleet on Google Cloud, without a cloud. It can describe machines, but deploys none.
 import { execFile } from 'node:child_process';
-import { cpSync, mkdirSync, mkdtempSync, readFileSync, rmSync, writeFileSync } from 'node:fs';
+import { mkdirSync, mkdtempSync, readFileSync, rmSync, writeFileSync } from 'node:fs';
 import { tmpdir } from 'node:os';
 import { dirname, join, resolve } from 'node:path';
 import { promisify } from 'node:util';
 import { onTestFinished } from 'vitest';
-import { certificatePem } from '../../../src/lib/x509/pem.js';
+import { composeFile } from '../../../src/cli/fleet/machines/machine-files.js';
+import { readFleetFile } from '../../../src/cli/shared/fleet-file/fleet-file.js';
 import { DEVELOPMENT_GCP_PROJECT } from '../../../src/simulator/tpm/tpm-pki.js';
 import { DSTACK } from '../bin/command.js';
 import { filled } from '../deploy/filled-template.js';
-import { certificate, extension, testKey } from '../mini-ca.js';
 import { blocksOf, examplesOf } from '../page.js';
 
 const ROOT = resolve(import.meta.dirname, '../../..');
 export const GCP = 'docs/guides/gcp.md';
-export const API_KEYS = { A_KEY: 'secret-of-a', B_KEY: 'secret_of/b+=', C_KEY: 'secret.of~c' };
 
-const SETTINGS = `DOMAIN=example.com PROJECT=${DEVELOPMENT_GCP_PROJECT} OS_IMAGE=dstack-cloud-0.6.0 REPLICAS='kms-1 kms-2'
-KMS_IMAGE=registry.example.com/dstack-kms@sha256:${'d1'.repeat(32)}
+const SHELL = `set -o pipefail; PROJECT=${DEVELOPMENT_GCP_PROJECT}
 dstack() { '${process.execPath}' '${DSTACK}' "$@"; }
 dstack-cloud() { '${process.execPath}' '${ROOT}/test/support/machine/cloud/laptop/dstack-cloud.ts' "$@"; }
-. ./functions.sh
 `;
 
-function providers(): Record<string, string> {
-  const notAfter = Math.floor(Date.now() / 1000) + 3650 * 86_400;
-  const entries = [...'ABC'].flatMap((name) => {
-    const ca = certificate({
-      subject: `CA ${name}`,
-      key: testKey(`CA ${name}`),
-      notAfter,
-      extensions: [extension.ca()],
-    });
-    return [
-      [`<provider ${name}>`, `${name.toLowerCase()}.example`],
-      [`<root CAs of provider ${name}>`, certificatePem(ca.der)],
-    ];
-  });
-  return Object.fromEntries(entries) as Record<string, string>;
-}
+const FLEET_FILE = `gcp = { project = "my-kms", domain = "example.com", allow_from = ["203.0.113.7"] }
+machine = { image = "registry.example.com/dstack-kms@sha256:${'d1'.repeat(32)}", os_image = "dstack-0.6.6" }
+replica = [{ name = "kms-1", zone = "us-central1-a" }]
+
+[settings.core]
+auth_api.webhook.url = "https://policy.example.com:8443"
+auth_api.insecure_allow_public_cas = true
+backup.threshold = 2
+backup.holders = [
+  { name = "security", recipient = "<public key of security>" },
+  { name = "escrow", recipient = "<public key of escrow>" },
+]
+`;
 
 export class Workstation {
   readonly folder = mkdtempSync(join(tmpdir(), 'cloud-'));
+  /** The root public key that new machines pin. */
+  root: string | null = null;
+  /** Further lines of `[settings.core]`. */
+  settings = '';
+  readonly #fleetFile: string;
 
-  /** It ends with the test. @param own more placeholders of kms.toml, with their values */
-  constructor(own: Readonly<Record<string, string>> = {}) {
+  /** It ends with the test. @param holders the placeholders of the holders' public keys, with their values */
+  constructor(holders: Readonly<Record<string, string>> = {}) {
     onTestFinished(() => rmSync(this.folder, { recursive: true }));
-    cpSync(join(ROOT, 'deploy/gcp'), this.folder, { recursive: true });
-    const values = {
-      ...providers(),
-      '<project number>': String(DEVELOPMENT_GCP_PROJECT),
-      '<domain>': 'example.com',
-      '<address of DstackKms>': `0x${'c0'.repeat(20)}`,
-      ...own,
-    };
-    this.write('kms.toml', filled(this.read('kms.toml'), values));
-    this.write('settings.sh', SETTINGS);
+    this.#fleetFile = filled(FLEET_FILE, holders);
+    this.write('gcp.json', JSON.stringify({ version: 1, project: 'my-kms', number: String(DEVELOPMENT_GCP_PROJECT) }));
     this.write('.config/dstack-cloud/config.json', JSON.stringify({ image_search_paths: ['~'] }));
+  }
+
+  /** The Compose file that the fleet would now give a new replica. */
+  describe(): string {
+    this.write('fleet.toml', this.#fleetFile + this.settings);
+    const fleet = readFleetFile(this.path('fleet.toml'));
+    const facts = { tokenHash: '0'.repeat(64), expectedRoot: this.root, peers: [] };
+    return fleet.replicas.map((entry) => composeFile(fleet, entry, facts)).join('');
   }
 
   path(name: string): string {
@@ -74,16 +73,13 @@ export class Workstation {
 
   /** In a new terminal. Rejects if the commands fail. */
   async run(commands: string): Promise<string> {
-    const env = { ...process.env, ...API_KEYS, HOME: this.folder, TMPDIR: this.folder };
-    const script = `set -o pipefail; . ./settings.sh; ${commands}`;
-    return (await promisify(execFile)('bash', ['--norc', '-c', script], { cwd: this.folder, env })).stdout;
+    const env = { ...process.env, HOME: this.folder, TMPDIR: this.folder };
+    return (await promisify(execFile)('bash', ['--norc', '-c', SHELL + commands], { cwd: this.folder, env })).stdout;
   }
 
-  /** Runs one block of the page on Google Cloud. @param index among the blocks below that heading */
-  follow(heading: string, index = 0): Promise<string> {
-    const commands = blocksOf(GCP, heading)
-      .slice(index, index + 1)
-      .flatMap(examplesOf);
+  /** Runs the first block below this heading of the page on Google Cloud. */
+  follow(heading: string): Promise<string> {
+    const commands = blocksOf(GCP, heading).slice(0, 1).flatMap(examplesOf);
     return this.run(commands.map(({ command }) => command).join(' &&\n'));
   }
 }

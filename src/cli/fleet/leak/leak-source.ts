@@ -46,7 +46,7 @@ export async function demandOldMachine(run: Run, leak: Leak): Promise<void> {
 export function demandStandInPossible({ gcp }: FleetFile, heading: string): void {
   if (gcp === null) return;
   throw refused(
-    `${heading}, since the new root is made from the keys of an old machine, and none serves. Start one. If all are lost, see "A leak after the loss of every replica" in docs/guides/cloud.md`,
+    `${heading}, since the new root is made from the keys of an old machine, and none serves. Start one. If all are lost, see "A leak after the loss of every replica" in docs/guides/disaster-recovery.md`,
   );
 }
 
