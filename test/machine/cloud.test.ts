@@ -47,6 +47,8 @@ it('the guide has twelve commands up to the key of a workload, and five more for
 it('the set-up takes no delay, and ends with a backup that each holder can open', async () => {
   const { run } = operator;
   await operator.prepare();
+  const { status, text } = await operator.people.once('C_KEY=mistyped dstack fleet apply');
+  expect([status, text]).toEqual([1, expect.stringMatching(/no machine is described.*no vote from.*c\.example\.com/s)]);
   await operator.within(0, () => operator.follow('Set the fleet up', 'Run a workload'));
   for (const holder of HOLDERS)
     await run(`dstack kms verify-backup $(ls backups/*/backup.json | tail -1) --identity ~/${holder}.key \\
@@ -179,7 +181,9 @@ it('a rotation takes two delays, and the workload can still get its earlier key'
   const printed = await operator.within(2, async () => {
     await fleet('rotate', /rotate --activate/);
     await fleet('allow web', /rotate --activate/);
-    return fleet('rotate --activate');
+    await operator.run('cp -r issuer/tokens.example.com ~/published');
+    const stop = await fleet('rotate --activate', /signer could not boot/);
+    return fleet(`rotate --activate ${/--without \w{40}/.exec(stop)?.[0]}`);
   });
   await operator.deploy(printed);
   const { guest } = cloud.google.instance('web');

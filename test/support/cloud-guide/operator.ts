@@ -89,7 +89,8 @@ export class Operator {
       this.#own[`<public key of ${name}>`] = await identityToRecipient(identity);
     }
     await this.follow('Create the contracts', 'Set the fleet up');
-    // All that differs from production.
+    // All that differs from production. A rotation waits for a fifth of the certificates' lifetime.
+    this.edit('fleet.toml', 'identity.issuer', 'identity.svid_lifetime = 120\nidentity.issuer');
     this.append('fleet.toml', toToml({ settings: { core: { attestation: VENDOR_SETTINGS } } }));
   }
 

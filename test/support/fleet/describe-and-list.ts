@@ -9,7 +9,7 @@ import type { ReplicaEntry } from '../../../src/cli/shared/fleet-file/fleet-file
 /** The first two steps of `apply` for those of these entries that are new. */
 export async function describeAndList(run: Run, entries: readonly ReplicaEntry[]): Promise<void> {
   const added = entries.filter((entry) => !readMachines(run.fleet).some(({ name }) => name === entry.name));
-  await describeAll(run, machinesOf(run), added);
+  await describeAll({ ...run, withoutPolicy: true }, machinesOf(run), added);
   const machines = readMachines(run.fleet).filter(({ name }) => added.some((entry) => entry.name === name));
   await changePolicy(run, allowance(run.fleet, machines));
 }

@@ -17,6 +17,8 @@ export interface FrontOptions {
   readonly guestOf: (id: string) => Guest | undefined;
   /** The policy service reads this file for every request. */
   readonly policyFile: string;
+  /** The folder that tokens.example.com serves. */
+  readonly issuerFolder?: string;
 }
 
 /**
@@ -24,9 +26,11 @@ export interface FrontOptions {
  * `<id>-<port>.gateway.example.com` on to a guest, with its TLS if an `s` follows the port.
  * @returns a function that ends it
  */
-export async function startFront({ guestOf, policyFile }: FrontOptions): Promise<() => void> {
+export async function startFront({ guestOf, policyFile, issuerFolder }: FrontOptions): Promise<() => void> {
   const tls = { key: readFileSync(SITE_TLS.key), cert: readFileSync(SITE_TLS.cert) };
   const services = createHttpsServer(tls, async (request, response) => {
+    if (request.headers.host === 'tokens.example.com' && issuerFolder !== undefined)
+      return void response.end(readFileSync(`${issuerFolder}${request.url}`));
     const image = Object.values(OS_IMAGES).find(({ hash }) => request.url === `/${hash}.tar.gz`);
     if (image !== undefined) return void response.end(archiveOf(image.files));
     const answer = await decide(request, JSON.parse(readFileSync(policyFile, 'utf8')) as Policy);

@@ -18,6 +18,7 @@ import {
   productionIdBeside,
   readApps,
   type Version,
+  versionFolder,
   writeEnclaveFiles,
 } from '../folder/apps.js';
 import { gcpImageHash, saveCloudConfig, saveCloudProject } from '../folder/cloud-project.js';
@@ -56,20 +57,27 @@ export async function presentVersion(
   app: App,
   pinned: { epoch: number; root: Root },
 ): Promise<Version> {
+  const { fleet } = run;
   const { name } = entry;
   const next = (app.versions.at(-1)?.number ?? 0) + 1;
   const earlierOf = ({ composeHash }: Facts): Version | undefined =>
     app.versions.find((one) => one.composeHash === composeHash);
-  const fill = (folder: string): Promise<Facts> => describeWorkload(run, entry, app.id, pinned.root, folder);
+  const summary: string[] = [];
+  const fill = (folder: string): Promise<Facts> => describeWorkload(run, entry, app.id, pinned.root, folder, summary);
   const facts =
     entry.kind === 'enclave'
-      ? await describeEnclave(run.fleet, entry)
-      : await draftVersion(run.fleet, name, fill, (draft) => (earlierOf(draft) === undefined ? next : null));
+      ? await describeEnclave(fleet, entry)
+      : await draftVersion(fleet, name, fill, (draft) => (earlierOf(draft) === undefined ? next : null));
   const earlier = earlierOf(facts);
   if (earlier !== undefined && earlier.root !== pinned.root.k256_pubkey)
     throw refused(
-      `${entry.file} is ${name}@${earlier.number}, which pins another root than epoch ${pinned.epoch}. Build it again from ${appFolder(run.fleet, name)}`,
+      `${entry.file} is ${name}@${earlier.number}, which pins another root than epoch ${pinned.epoch}. Build it again from ${appFolder(fleet, name)}`,
     );
+  const number = earlier?.number ?? next;
+  // It names a path of this workstation, so an earlier version gets it again.
+  if (fleet.gcp !== null && entry.kind !== 'enclave')
+    await saveCloudConfig(versionFolder(fleet, name, number), imageFolderOf(fleet), kmsUrlsOf(fleet));
+  if (earlier === undefined) for (const line of summary) run.say(line);
   const own = {
     number: next,
     rootEpoch: pinned.epoch,
@@ -96,13 +104,17 @@ async function describeEnclave(fleet: FleetFile, { name, file }: AppEntry): Prom
   return { composeHash: hash, osImages: [hash], platforms: ['nitro'], gcpProjects: null };
 }
 
-/** Runs `dstack init` into that folder. What dstack-app.toml leaves open is as for the replicas. */
+/**
+ * Runs `dstack init` into that folder. Where dstack-app.toml is silent, the replicas' values apply.
+ * @param summary gets the lines that describe the version
+ */
 async function describeWorkload(
   { fleet, say }: Run,
   entry: AppEntry,
   appId: string,
   root: Root,
   folder: string,
+  summary: string[],
 ): Promise<Facts> {
   const { gcp } = fleet;
   const { name, file } = entry;
@@ -127,8 +139,7 @@ async function describeWorkload(
   };
   const { text } = await init(file, options, { ...terminalIo(), err: say });
   // The first line names the draft's folder.
-  say(`${name}, from ${file}:`);
-  for (const line of text.slice(1)) say(line);
+  summary.push(`${name}, from ${file}:`, ...text.slice(1));
   const expected = readExpectIn(folder);
   const rules = platformRulesIn(expected);
   if (gcp !== null) {
@@ -140,7 +151,6 @@ async function describeWorkload(
       entry.zone ?? fleet.replicas.flatMap((one) => one.zone ?? [])[0] ?? '',
     ];
     await saveCloudProject(folder, projectText(gcp, { name, zone, appId, imageFolder, keyProvider: 'kms' }));
-    await saveCloudConfig(folder, imageFolder, kmsUrlsOf(fleet));
   }
   return {
     composeHash: plainHex(String(expected.composeHashes?.[0])),

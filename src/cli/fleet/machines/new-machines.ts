@@ -3,6 +3,7 @@ import type { FleetFile, ReplicaEntry } from '../../shared/fleet-file/fleet-file
 import { discardToken } from '../../shared/fleet-folder/records.js';
 import { newestServed, trustedRoots } from '../../shared/fleet-folder/roots.js';
 import { readMachines } from '../folder/machines.js';
+import { demandEveryProvider } from '../policy/providers.js';
 import { refused, type Run } from '../run.js';
 import { tokenForMachine } from './admin-tokens.js';
 import { outdatedMachines } from './machines.js';
@@ -17,6 +18,7 @@ export async function describeAll(
   epochAfterLeak = 0,
 ): Promise<void> {
   const { fleet } = run;
+  await demandEveryProvider(run);
   const batch: Batch = { machines, epochAfterLeak, outdated: outdatedMachines(fleet), givenTokens: new Set() };
   for (const entry of entries) {
     demandFreeAddresses(fleet, entry);

@@ -179,12 +179,13 @@ function* heldVersions({ allowances, hasTwoCopies }: Situation, waits: readonly 
 }
 
 /** Applications leave the outdated machines before those are retired. */
-function* moveNames({ readyWithAllRoots, findings }: Situation, waits: readonly Wait[]): Iterable<Item> {
+function* moveNames({ readyWithAllRoots, findings, unlisted }: Situation, waits: readonly Wait[]): Iterable<Item> {
   const staying = readyWithAllRoots.filter(
     ({ name }) => !findings.some(({ code, subject }) => code === 'REPLACED' && subject === name),
   );
-  if (!waitsForMachines(waits) && about(findings, 'reach', 'health').length === 0)
-    yield { step: 'check-names', machines: staying };
+  // A short outage is no reason to move a name, but a retirement is.
+  const isDue = unlisted.length > 0 || about(findings, 'reach', 'health').length === 0;
+  if (isDue && !waitsForMachines(waits)) yield { step: 'check-names', machines: staying };
 }
 
 function* retire({ unlisted: machines, readyWithAllRoots }: Situation, waits: readonly Wait[]): Iterable<Item> {

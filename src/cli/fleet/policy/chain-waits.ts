@@ -85,8 +85,7 @@ export async function waitFor(plan: Plan, fleet: FleetFile, record: ChangeRecord
     return wait('chain', `Waiting for the chain until about ${utc(until)}: change ${number} is not final.`, until);
   }
   const until = fate === 'scheduled' ? await endOfDelay(plan, record) : null;
-  if (until !== null)
-    return wait('chain', `Waiting for the timelock until ${utc(until)}. Then repeat the command.`, until);
+  if (until !== null) return wait('chain', `Waiting for the timelock until ${utc(until)}.`, until);
   if (!isFileCurrent || !hasChangeFile(fleet, number))
     return wait('you', 'Waiting for you: repeat the command that proposed it, which writes its next file.');
   const [file, script] = [changeFile(fleet, number), changeFile(fleet, number, 'sh')];

@@ -1,6 +1,6 @@
 // Reads and changes the policy of a fleet, whichever kind it has, and waits until the replicas follow a change.
 import { hasDatabase } from '../../shared/fleet-file/fleet-file.js';
-import { type Finding, finding, PersonMustAct } from '../finding.js';
+import { type Finding, finding, PersonMustAct, REPEAT } from '../finding.js';
 import { recordAppEdits } from '../apps/requests.js';
 import { markListed, readMachines } from '../folder/machines.js';
 import { mergeAdvice, servingAdvice } from '../judge/policy-in-force.js';
@@ -48,7 +48,7 @@ export async function proposeChange(run: Run, change: Change): Promise<Wait | nu
  */
 export async function changePolicy(run: Run, change: Change, behind?: () => Promise<readonly string[]>): Promise<void> {
   const wait = await proposeChange(run, change);
-  if (wait !== null) throw new PersonMustAct(wait);
+  if (wait !== null) throw new PersonMustAct(wait, REPEAT);
   const names = behind === undefined ? [] : await pollUntil(behind, (found) => found.length === 0);
   if (names.length === 0) return;
   const text = `The change is not in force yet on ${names.join(', ')}. Repeat this command when it is.`;

@@ -2,6 +2,7 @@
 // makes it current. An application is stranded if it would lose its keys at that activation.
 import { Admin } from '../../../../gen/dstack/kms/v1/admin_pb.js';
 import { deploymentsUnder } from '../apps/allow.js';
+import { demandNextVersions } from '../apps/next-versions.js';
 import { allowancesDue } from '../apps/requests.js';
 import { allowAdvice } from '../apps/versions.js';
 import { ensureBackup } from '../backup/backup.js';
@@ -65,6 +66,7 @@ export async function rotateRoot(run: Run, activate: boolean): Promise<readonly 
   const risks = prepared.stranded.length === 0 ? [] : [...prepared.stranded, finding('NOTE', '', NO_STAYS)];
   for (const line of linesOf(movedNotes(prepared.picture, activate))) run.say(line);
   if (!activate) throw new PersonMustAct(...risks, askForActivation(prepared));
+  await demandNextVersions(run, next);
   if (prepared.tokenKeys !== null) await assertPublished(prepared.tokenKeys);
   await waitForAgents(run, wholeFleetIn(prepared.picture), prepared.heldSince);
   return activateEpoch(run, next).catch((error: unknown) => {

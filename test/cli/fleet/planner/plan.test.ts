@@ -225,6 +225,11 @@ describe('retiring a machine', () => {
     expect(stepsIn(situationOf([A, B], { unlisted }), { 'check-names a b': waitOf('NAME_NOT_POINTED') })).toEqual([]);
   });
 
+  it('needs its names moved while a third replica is unready too', () => {
+    const situation = situationOf([A, B], { unlisted, findings: [finding('NOT_READY', 'c', 'c is not ready')] });
+    expect(stepsIn(situation, { 'check-names a b': waitOf('NAME_NOT_POINTED') })).toEqual([]);
+  });
+
   it('does not wait for a version', () => {
     const situation = situationOf([A, B], { unlisted, allowances: [VERSION] });
     expect(stepsIn(situation, { 'allow-version web': waitOf('ALLOW_VERSIONS') })).toEqual([

@@ -51,7 +51,7 @@ import { TRUSTED_CAS } from './trust.js';
 const OWN = { '~/.local/lib/node_modules/dstack-node': CHECKOUT, GENUINE: 'SIMULATED' };
 
 export interface CloudOptions {
-  /** A folder of the test that becomes the user's home. policy.example.com serves its policy.json. */
+  /** A folder of the test that becomes the user's home. policy.example.com serves its policy.json, and tokens.example.com its folder `published`. */
   readonly home?: string | undefined;
   /** With `phala`, the default, the instance X is X.example.com. With `upstream`, a name resolves only after `point`. */
   readonly tool?: Tool;
@@ -90,7 +90,11 @@ export class Cloud {
     const cloud = new Cloud(laptop, home, trust, chain);
     cloud.#stops.push(
       await serveControl(cloud.#actions()),
-      await startFront({ guestOf: () => undefined, policyFile: join(home, 'policy.json') }),
+      await startFront({
+        guestOf: () => undefined,
+        policyFile: join(home, 'policy.json'),
+        issuerFolder: join(home, 'published'),
+      }),
     );
     await cloud.useTool(tool);
     // The base that deploy/nitro names.

@@ -6,7 +6,7 @@ import { SITE_ADDRESS } from '../machine.js';
 
 const RECORDS = '/run/site/names';
 const SERVER_ROOT = '/run/site/services/root';
-const OF_THE_TEST = ['control', 'gateway', 'images', 'policy'];
+const OF_THE_TEST = ['control', 'gateway', 'images', 'policy', 'tokens'];
 
 /** The site has these names for itself. */
 export const TAKEN = [...OF_THE_TEST, 'a', 'b', 'c', 'laptop', 'registry'];

@@ -25,7 +25,7 @@ export function keyVariablesOf({ config: { authApi } }: FleetFile): string[] {
 }
 
 /** The keys come in .user-config, which is not measured. So only these names, and only a key's characters, reach Compose. */
-const keysScript = (names: readonly string[]): string => `#!/bin/sh
+export const keysScript = (names: readonly string[]): string => `#!/bin/sh
 for name in ${names.join(' ')}; do
   value=$(jq -r --arg name "$name" '.[$name] // ""' /dstack/.host-shared/.user-config | tr -cd '${KEY_CHARACTERS}')
   printf "%s='%s'\\n" "$name" "$value"
