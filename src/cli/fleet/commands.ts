@@ -13,7 +13,7 @@ import { revoke } from './apps/revoke.js';
 import { writeEnclaveSettings } from './apps/versions.js';
 import { pinProviders, withProjectNumber } from './complete-file.js';
 import { backUp } from './backup/backup.js';
-import { about, type Finding, finding, linesOf, PersonMustAct, POLICY, Stopped } from './finding.js';
+import { about, type Finding, finding, linesOf, PersonMustAct, POLICY, REPEAT, Stopped } from './finding.js';
 import { type FleetFile, readFleetFile } from '../shared/fleet-file/fleet-file.js';
 import { readMachines } from './folder/machines.js';
 import { rewriteFleetFile } from '../shared/fleet-folder/named-files.js';
@@ -32,6 +32,8 @@ import { rotateRoot } from './rotation/rotate-root.js';
 import { refused, type Run, warn } from './run.js';
 import { migrateAppEpochs } from './state/app-epochs.js';
 import { status } from './status.js';
+import { demandTakenOver, draftFleetFile } from './takeover/first-file.js';
+import { takeOver } from './takeover/take-over.js';
 
 export interface FleetOptions {
   readonly file: string;
@@ -51,6 +53,7 @@ export interface RotateOptions extends FleetOptions {
 type Procedure = (run: Run) => Promise<readonly string[]>;
 
 export async function statusFleet(options: FleetOptions, say: Run['say']): Promise<CommandResult> {
+  demandTakenOver(options.file);
   const run = runOf(options, say);
   if (run.fleet.migration !== null)
     run.say(`Note: ${run.fleet.path} still has \`version\`. Any other fleet command migrates it.`);
@@ -59,28 +62,42 @@ export async function statusFleet(options: FleetOptions, say: Run['say']): Promi
 }
 
 export async function applyFleet(options: FleetOptions, say: Run['say']): Promise<CommandResult> {
+  const questions = await draftFleetFile(options.file, (line) => say(printable(line)));
+  if (questions.length > 0) return yourTurn([...questions, REPEAT], [], []);
   await pinProviders(options.file, (line) => say(printable(line)));
-  return runLocked(options, say, unlessLeakIsOpen(apply));
+  return runLocked(
+    options,
+    say,
+    unlessLeakIsOpen(async (run) => apply(await takeOver(run))),
+  );
 }
 
-export function allowFleet(options: FleetOptions, say: Run['say'], names: readonly string[]): Promise<CommandResult> {
+export async function allowFleet(
+  options: FleetOptions,
+  say: Run['say'],
+  names: readonly string[],
+): Promise<CommandResult> {
+  demandTakenOver(options.file);
   return runLocked(options, say, (run) => allow(run, names));
 }
 
-export function revokeFleet(
+export async function revokeFleet(
   options: FleetOptions,
   say: Run['say'],
   targets: readonly string[],
 ): Promise<CommandResult> {
+  demandTakenOver(options.file);
   return runLocked(options, say, (run) => revoke(run, targets));
 }
 
-export function backupFleet(options: FleetOptions, say: Run['say']): Promise<CommandResult> {
+export async function backupFleet(options: FleetOptions, say: Run['say']): Promise<CommandResult> {
+  demandTakenOver(options.file);
   return runLocked(options, say, unlessLeakIsOpen(backUp));
 }
 
 export async function rotateFleet(options: RotateOptions, say: Run['say']): Promise<CommandResult> {
   const rotate = chooseRotation(options);
+  demandTakenOver(options.file);
   await pinProviders(options.file, (line) => say(printable(line)));
   return runLocked(options, say, async (run) => {
     await demandCheckablePolicy(run);

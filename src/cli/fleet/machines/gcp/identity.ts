@@ -23,7 +23,10 @@ export function identityIn(fleet: FleetFile, machine: Machine, evidence: Uint8Ar
 }
 
 /** Asks the machine's guest agent until it has booted. Returns its answer to Info, or why there is none. */
-export async function evidenceOf({ url }: Machine, patienceMs: number): Promise<Uint8Array | CommandError> {
+export async function evidenceOf(
+  { url }: Pick<Machine, 'url'>,
+  patienceMs: number,
+): Promise<Uint8Array | CommandError> {
   const info = new URL(`http://${hostOf(url)}:${GCP_PORTS.agent}/prpc/Info?json`);
   for (const until = performance.now() + patienceMs; ; await delay(PAUSE_MS)) {
     try {

@@ -1,0 +1,93 @@
+// The applications of the guide: each has a file <name>.id, and either a project of `dstack-cloud` or an enclave's folder.
+import { z } from 'zod';
+import { valueAt } from '../../../lib/config/merge.js';
+import { readToml } from '../../../lib/config/toml.js';
+import { hexText } from '../../../lib/config/values.js';
+import { sha256 } from '../../../lib/crypto/sha256.js';
+import { hex } from '../../../lib/encoding/hex.js';
+import { measureEnclave } from '../../image/enclave.js';
+import { nameValue, zoneValue } from '../../shared/fleet-file/cloud-schema.js';
+import type { AppEntry, FleetFile } from '../../shared/fleet-file/entries.js';
+import { editToml } from '../../shared/fleet-file/toml-edit.js';
+import { namedFileExists } from '../../shared/fleet-folder/named-files.js';
+import type { Root } from '../../shared/fleet-folder/roots.js';
+import { type App, saveApps, type Version } from '../folder/apps.js';
+import type { GuideFolder } from '../folder/guide-folder.js';
+import type { PolicyView } from '../policy/policy.js';
+import { refused } from '../run.js';
+
+const projectSchema = z.object({ gcp_config: z.object({ zone: zoneValue }) });
+const manifestSchema = z.object({ key_provider_id: z.string().default('') });
+const GONE_FROM_AGENT = ['default.core.profile', 'default.core.accept'].map((key) => ({ key, value: null }));
+
+/** The tables `[app.<name>]` of fleet.toml, by name. */
+export function appTables(folder: GuideFolder): Record<string, Record<string, string>> {
+  const tables = folder.find('*.id').map((file): [string, Record<string, string>] => {
+    const name = file.slice(0, -'.id'.length);
+    if (!nameValue.safeParse(name).success)
+      throw refused(
+        `the name of an application can have only lower-case letters, digits and hyphens. Rename ${folder.path(file)}, and that application's other files`,
+      );
+    const id = folder.read(file, hexText(20), (text) => text.trim());
+    if (folder.has(`${name}.eif`) || folder.has(`${name}/agent.toml`)) return [name, { id, enclave: `${name}.eif` }];
+    const project = `${name}/app.json`;
+    const place = folder.has(project) ? folder.read(project, projectSchema).gcp_config : {};
+    return [name, { id, compose: `${name}/docker-compose.yaml`, ...place }];
+  });
+  return Object.fromEntries(tables);
+}
+
+/** An enclave's next version is built in apps/<name>, so the operator's edits go there. */
+export async function copyEnclaveFiles({ apps }: FleetFile, folder: GuideFolder): Promise<void> {
+  for (const { name } of apps.filter(({ kind }) => kind === 'enclave'))
+    for (const file of ['Containerfile', 'start', 'agent.toml'].filter((one) => folder.has(`${name}/${one}`))) {
+      const text = folder.text(`${name}/${file}`);
+      if (file === 'agent.toml') await folder.saveForEnclave(name, file, editToml(text, GONE_FROM_AGENT));
+      else await folder.saveForEnclave(name, file, text, file === 'start' ? 0o755 : 0o644);
+    }
+}
+
+/**
+ * Makes the version in each application's files its first one, provided that the policy allows it and that it pins one of
+ * these roots. Otherwise revoking that version could pass for revoking the one that runs.
+ */
+export async function recordVersions(
+  fleet: FleetFile,
+  folder: GuideFolder,
+  roots: readonly Root[],
+  allowed: PolicyView['versions'],
+): Promise<void> {
+  const apps: [string, App][] = [];
+  for (const entry of fleet.apps) {
+    const { name, id } = entry;
+    const found = await versionInFiles(folder, entry);
+    if (id === null || found === null || !allowed.get(id)?.includes(found.facts.composeHash)) continue;
+    const rootEpoch = roots.findIndex(({ ca_pubkey }) => ca_pubkey === found.pin);
+    const root = roots[rootEpoch]?.k256_pubkey;
+    if (root === undefined) continue;
+    const version = { number: 1, ...found.facts, gcpProjects: null, rootEpoch, root, wasAllowed: true, request: null };
+    apps.push([name, { id, versions: [version], revocation: null }]);
+  }
+  await saveApps(fleet, apps);
+}
+
+interface Found {
+  readonly facts: Pick<Version, 'composeHash' | 'osImages' | 'platforms'>;
+  readonly pin: unknown;
+}
+
+async function versionInFiles(folder: GuideFolder, { name, kind, file }: AppEntry): Promise<Found | null> {
+  if (kind === 'compose') {
+    const manifest = `${name}/shared/app-compose.json`;
+    if (!folder.has(manifest)) return null;
+    const composeHash = hex(sha256(folder.text(manifest)));
+    const pin = folder.read(manifest, manifestSchema).key_provider_id;
+    return { facts: { composeHash, osImages: [], platforms: ['gcp-tdx'] }, pin };
+  }
+  if (!folder.has(`${name}/agent.toml`)) return null;
+  const agent = folder.read(`${name}/agent.toml`, z.unknown(), readToml);
+  if (!namedFileExists(file)) return null;
+  const hash = String(valueAt((await measureEnclave(file)).json, 'os_image_hash'));
+  const pin = valueAt(agent, 'default.core.provisioning.key_provider_id');
+  return { facts: { composeHash: hash, osImages: [hash], platforms: ['nitro'] }, pin };
+}
