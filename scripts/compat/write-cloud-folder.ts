@@ -1,4 +1,4 @@
-// The operator's folder of docs/guides/cloud.md, which releases store since 0.7.0. The release's own shell functions and
+// The operator's folder of the cloud guide of dstack-node 0.7. That release's own shell functions and
 // commands make it. Its one machine is a simulated agent and a KMS on loopback, and its chain is anvil.
 import { execFile } from 'node:child_process';
 import { appendFileSync, cpSync, globSync, mkdirSync, readFileSync, rmSync, writeFileSync } from 'node:fs';
@@ -22,6 +22,8 @@ type Shell = (script: string) => Promise<string>;
 type Ports = Record<8090 | 8001, number> & { 12001?: number };
 
 export async function writeCloudFolder(release: Checkout): Promise<void> {
+  // In later releases, a cloud set-up is a fleet.
+  if (release.glob('deploy/gcp/functions.sh').length === 0) return;
   const ports: Ports = { 8090: await release.call('freePort', 0), 8001: await release.call('freePort', 0) };
   const shell: Shell = (script) => runInFolder(release, ports, script);
   await withCloudChain(release, async (chain) => {

@@ -1,80 +1,141 @@
 // A set-up of dstack-node 0.7.0, made with its own guide, command, agent and KMS, and upgraded by the changelog.
+import { stringify as toToml } from 'smol-toml';
 import { afterAll, beforeAll, describe, expect, it } from 'vitest';
-import { OPERATIONS, Operator, RELEASED } from '../support/cloud-guide/operator.js';
+import { People } from '../support/cloud-guide/people.js';
+import { Cloud } from '../support/machine/cloud/cloud.js';
 import { CHECKOUT } from '../support/machine/laptop.js';
 import { REGISTRY } from '../support/machine/machine.js';
+import type { Terminal } from '../support/machine/terminal.js';
+import { VENDOR_SETTINGS } from '../support/machine/vendors.js';
+import { blocksOf, examplesOf, patternOf } from '../support/page.js';
+import { ReleasedOperator } from '../support/released-cloud-guide/operator.js';
 
-const CHANGELOG = 'CHANGELOG.md';
-const [PREPARE, AGENTS, REPLACE, END] = [
-  'Prepare the folder',
-  'Upgrade the applications',
-  'Replace the machines',
-  'Fleets',
-];
+const [TAKE_OVER, ENCLAVES, REPLACE] = ['Take the folder over', 'Upgrade the enclaves', 'Replace the machines'];
 /** The guide of dstack-node 0.7 offered this choice. */
 const WEAKER_CHECK =
   's/^\\[core\\]/&\\nenforce_self_authorization = false/; s/^accept = \\[/&"no-self-authorization",/';
+const A_KEY = { key: expect.stringMatching(/^[0-9a-f]{64}$/) };
 
 describe('a cloud set-up of dstack-node 0.7', () => {
-  let operator: Operator;
-  let keys: Awaited<ReturnType<Operator['keys']>>;
-  // That guide refuses its own first KMS on `dstack-cloud-0.6.0`, so every such set-up has a later image.
-  beforeAll(async () => void (operator = await Operator.start({ release: RELEASED, image: 'dstack-cloud-0.6.4' })));
-  afterAll(() => operator.cloud.stop());
+  let cloud: Cloud;
+  let run: Terminal['run'];
+  let people: People;
+  let keys: unknown[];
+  beforeAll(async () => {
+    cloud = await Cloud.start();
+    ({ run } = await cloud.terminal(CHECKOUT));
+    people = new People(cloud, run);
+  });
+  afterAll(() => cloud.stop());
+
+  /** What the two applications get after a fresh boot. */
+  const presentKeys = (): Promise<unknown[]> => Promise.all([cloud.keyOf('web'), cloud.keyOf('signer')]);
+  const examples = (from: string, to: string) => blocksOf('CHANGELOG.md', from, to).flatMap(examplesOf);
+  const status = async () => JSON.parse(await run('dstack fleet status --json 2>/dev/null || true'));
+
+  async function follow(from: string, to: string): Promise<string> {
+    let all = '';
+    for (const { command } of examples(from, to))
+      all += await (command.startsWith('dstack fleet') ? people.finish(command) : run(command));
+    return all;
+  }
+
+  function edit(file: string, from: string | RegExp, to: string): void {
+    const before = cloud.read(`cloud/${file}`);
+    expect(before).toMatch(from);
+    cloud.write(`cloud/${file}`, before.replace(from, to));
+  }
+
+  async function expectBackupOfFirstRoot(file: string): Promise<void> {
+    const check = `dstack kms verify-backup ${file} --expected-root $(jq -r .k256_pubkey root-0.json)`;
+    expect(await run(`${check} --identity security.key`)).toContain('The backup is intact');
+  }
 
   it('gives both applications their keys', async () => {
-    // The image that the workload of that guide names.
-    await operator.run(`skopeo copy --quiet docker://${REGISTRY}/library/node:{26,24}-slim`);
-    keys = await operator.setUp('epochs', WEAKER_CHECK);
-    expect(await operator.run('dstack --version && admin kms-1 dstack kms status')).toMatch(/^\D*0\.7\.0[^]*0\.7\.0/);
+    await new ReleasedOperator(cloud, run).setUp(WEAKER_CHECK);
+    expect(await run('dstack --version && admin kms-1 dstack kms status')).toMatch(/^\D*0\.7\.0[^]*0\.7\.0/);
+    keys = await presentKeys();
+    expect(keys).toEqual([A_KEY, A_KEY]);
+    expect(keys[0]).not.toEqual(keys[1]);
   });
 
-  it('stops at a weak choice that the new KMS would not make by itself', async () => {
-    const { run } = operator;
+  it('is taken over with the same machines, files and keys', async () => {
     await run(`unset LAPTOP_DSTACK; CLONE=${CHECKOUT}`);
-    const [copy = '', edit = '', check = ''] = operator.commands(CHANGELOG, PREPARE, AGENTS);
-    await run(copy);
-    expect(await run(`! ${check} 2>&1`)).toContain('core.profile');
-    await run(edit);
-    expect(await run(`! ${check} 2>&1`)).toContain('insecure_skip_self_authorization');
-    await run("sed -i '/^enforce_self_authorization/d' kms.toml");
-    await operator.follow(CHANGELOG, PREPARE, AGENTS);
+    await run('find . -type f ! -name relay.log -exec sha256sum {} + >~/old-files');
+    await cloud.useTool('upstream');
+    const instances = cloud.google.instances.all();
+    const [first, second] = examples(TAKE_OVER, ENCLAVES).map(({ command, output }) => async (): Promise<string> => {
+      const { status: exit, text } = await people.once(command);
+      expect(`${text}\n`).toMatch(patternOf(output));
+      expect(exit, text).toBe(4);
+      return text;
+    });
+    expect(await first?.()).toMatch(/insecure_skip_self_authorization[^]*set gcp\.allow_from/);
+    edit('fleet.toml', 'insecure_skip_self_authorization = true\n', '');
+    edit('fleet.toml', 'allow_from = []', `allow_from = ["${cloud.laptop.address}"]`);
+    // All that differs from production.
+    edit('fleet.toml', /$/, `\n${toToml({ settings: { core: { attestation: VENDOR_SETTINGS } } })}`);
+    const printed = await second?.();
+    expect(printed).toContain('Add new replicas');
+    expect(printed).not.toMatch(/Deploying|Waiting for the signers/);
+    expect(cloud.read('cloud/fleet.toml')).toContain(`address = "${cloud.chain.governance.timelock}"\ndelay = "48h"`);
+
+    expect(cloud.google.instances.all().map((one) => instances.indexOf(one))).toEqual([0, 1, 2]);
+    await run('sha256sum --check --quiet ~/old-files');
+    expect(await presentKeys()).toEqual(keys);
   });
 
-  it('upgrades the enclave under the old KMS, and would stop for an application that needs a proof', async () => {
-    const { run } = operator;
-    await operator.follow(CHANGELOG, AGENTS, REPLACE);
-    expect(await operator.keys()).toEqual(keys);
-
-    const id = await run('cat web.id');
-    for (const record of ['.release = "IssueSvid"', '., (.rootEpoch = 1 | .time = "2000")']) {
-      const log = `jq -c 'select(.appId == "${id}") | ${record}' releases.jsonl`;
-      expect(await run(`! ${log} | jq -rsf needs-proof.jq 2>&1`)).toContain(id);
-    }
+  it('has a status with named versions, and makes a backup', async () => {
+    await people.finish('dstack fleet backup');
+    await expectBackupOfFirstRoot('backups/*/backup.json');
+    const { replicas, versions, findings } = await status();
+    expect(replicas).toMatchObject(['kms-1', 'kms-2'].map((name) => ({ name, state: 'serving', release: expect.stringContaining('0.7.0') })));
+    expect(versions).toMatchObject(['signer', 'web'].map((name) => ({ name, number: 1, state: 'allowed' })));
+    // The contracts of that guide let an application run on every platform.
+    const anywhere = { code: 'WARNING', text: expect.stringContaining('on every platform') };
+    expect(findings).toMatchObject([{ code: 'OUTDATED' }, { code: 'OUTDATED' }, anywhere, anywhere]);
   });
 
-  it('gives the same keys from each new machine, and a backup of the same root', async () => {
-    const { cloud, run } = operator;
-    await operator.follow(CHANGELOG, REPLACE, END);
-    await operator.setReplicas('kms-3', 'kms-4');
-    for (const [fresh, old] of [
-      ['kms-3', 'kms-1'],
-      ['kms-4', 'kms-2'],
-    ] as const) {
-      await operator.follow(OPERATIONS, 'Add or replace a KMS', 'Retire a KMS', {
-        'NEW=kms-3 SOURCE=kms-1': `NEW=${fresh} SOURCE=${old}`,
-      });
-      expect(await run(`admin ${fresh} dstack kms status`)).toContain('0.8.0');
-      operator.serveFrom(fresh, fresh);
-      await operator.follow(OPERATIONS, 'Retire a KMS', 'Google has moved a replica', { 'OLD=kms-1': `OLD=${old}` });
-      expect(cloud.google.describe(old)).toBeNull();
-      expect(await operator.keys()).toEqual(keys);
-    }
-    expect(await run('admin kms-4 dstack audit tail --json | jq -s "last.policyHeads | length"')).toBe('2');
-    await run('admin kms-4 dstack kms backup --output backup-new.json');
-    for (const backup of ['backup-0.json', 'backup-new.json'])
-      await run(
-        `dstack kms verify-backup ${backup} --expected-root $(jq -r .k256_pubkey root-0.json) --identity security.key`,
-      );
+  it('upgrades the enclave under the old machines, and revokes its old version', async () => {
+    await follow(ENCLAVES, REPLACE);
+    expect(await presentKeys()).toEqual(keys);
+    const { versions } = await status();
+    expect(versions.filter(({ name }: { name: string }) => name === 'signer')).toMatchObject([{ number: 2 }]);
+  });
+
+  it('gives the same keys from new machines, and a backup of the same root', async () => {
+    const image = 'registry.example.com/dstack-kms';
+    const archive = 'oci-archive:$CLONE/build/dstack-kms-lean.tar';
+    const digest = await run(`skopeo copy --quiet --digestfile /dev/stdout ${archive} docker://${image}:1`);
+    await cloud.unpackImage('dstack-0.6.6');
+    await run('mv ~/dstack-0.6.6 .');
+    edit('fleet.toml', 'name = "kms-1"', 'name = "kms-3"');
+    edit('fleet.toml', 'name = "kms-2"', 'name = "kms-4"');
+    expect((await people.once('dstack fleet apply')).text).toContain('which is from before dstack-node 0.8');
+    edit('fleet.toml', /^image = .*\nos_image = .*/m, `image = "${image}@${digest}"\nos_image = "dstack-0.6.6"`);
+    const delays = people.delays;
+    expect(await follow(REPLACE, 'Fleets')).not.toContain('only with a proof');
+    expect(people.delays - delays).toBe(2);
+    expect(cloud.google.instances.all().map(({ name }) => name)).toEqual(['web', 'kms-3', 'kms-4']);
+    expect((await status()).replicas).toMatchObject(Array(2).fill({ release: expect.stringContaining('0.8.0') }));
+    expect(await presentKeys()).toEqual(keys);
+    await expectBackupOfFirstRoot('backup-0.json');
+    await expectBackupOfFirstRoot('$(ls backups/*/backup.json | tail -n 1)');
+  });
+
+  it('rotates the root, and moves both applications to it', async () => {
+    await people.finish('dstack fleet rotate', /Then run `dstack fleet rotate --activate`/);
+    const digest = await run(`skopeo inspect --format {{.Digest}} docker://${REGISTRY}/library/node:26-slim`);
+    edit('web/docker-compose.yaml', 'node:24-slim', `node:26-slim@${digest}`);
+    const [, build, pack, , restart] = examples(ENCLAVES, REPLACE).map(({ command }) => command);
+    await run(`${build} && ${pack}`);
+    await people.finish('dstack fleet allow web signer', /allows web@2, signer@3/);
+    const printed = await people.finish('dstack fleet rotate --activate');
+    await run(`${/^ +(DSTACK_CLOUD_CONFIG=.* deploy)$/m.exec(printed)?.[1]} --delete && ${restart}`);
+    const rotated = await presentKeys();
+    expect(rotated).toEqual([A_KEY, A_KEY]);
+    for (const key of keys) expect(rotated).not.toContainEqual(key);
+    await people.finish('dstack fleet revoke web@1 signer@2');
+    expect(await run('dstack fleet status')).toContain('No problem was found.');
   });
 });
