@@ -89,7 +89,9 @@ describe('a cloud set-up of dstack-node 0.7', () => {
     await people.finish('dstack fleet backup');
     await expectBackupOfFirstRoot('backups/*/backup.json');
     const { replicas, versions, findings } = await status();
-    expect(replicas).toMatchObject(['kms-1', 'kms-2'].map((name) => ({ name, state: 'serving', release: expect.stringContaining('0.7.0') })));
+    expect(replicas).toMatchObject(
+      ['kms-1', 'kms-2'].map((name) => ({ name, state: 'serving', release: expect.stringContaining('0.7.0') })),
+    );
     expect(versions).toMatchObject(['signer', 'web'].map((name) => ({ name, number: 1, state: 'allowed' })));
     // The contracts of that guide let an application run on every platform.
     const anywhere = { code: 'WARNING', text: expect.stringContaining('on every platform') };
@@ -117,7 +119,8 @@ describe('a cloud set-up of dstack-node 0.7', () => {
     expect(await follow(REPLACE, 'Fleets')).not.toContain('only with a proof');
     expect(people.delays - delays).toBe(2);
     expect(cloud.google.instances.all().map(({ name }) => name)).toEqual(['web', 'kms-3', 'kms-4']);
-    expect((await status()).replicas).toMatchObject(Array(2).fill({ release: expect.stringContaining('0.8.0') }));
+    const upgraded = { release: expect.stringContaining('0.8.0') };
+    expect((await status()).replicas).toMatchObject([upgraded, upgraded]);
     expect(await presentKeys()).toEqual(keys);
     await expectBackupOfFirstRoot('backup-0.json');
     await expectBackupOfFirstRoot('$(ls backups/*/backup.json | tail -n 1)');

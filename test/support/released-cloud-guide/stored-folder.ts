@@ -1,15 +1,35 @@
 // The folder that dstack-node 0.7.0 has stored from its cloud guide. Its kms-1 serves, and its kms-2 was never deployed.
 import { execFileSync } from 'node:child_process';
 import { createHash } from 'node:crypto';
-import { globSync, mkdirSync, readFileSync, rmSync, statSync, writeFileSync } from 'node:fs';
+import { globSync, mkdirSync, mkdtempSync, readFileSync, rmSync, statSync, writeFileSync } from 'node:fs';
+import { tmpdir } from 'node:os';
 import { dirname, join } from 'node:path';
 import { temporaryFolder } from '../images/small-image.js';
 
 const ARCHIVE = join(import.meta.dirname, '../../vectors/releases/0.7.0/stored.tar.gz');
 
+const filesIn = (folder: string): string[] =>
+  globSync('**/{*,.*}', { cwd: folder }).filter((file) => statSync(join(folder, file)).isFile());
+
+/** Unpacking takes a second, so it is done once. */
+function unpack(): ReadonlyMap<string, string> {
+  const folder = mkdtempSync(join(tmpdir(), 'stored-'));
+  try {
+    execFileSync('tar', ['-xzf', ARCHIVE, '-C', folder, './cloud', './beside-cloud', './gcp-evidence']);
+    return new Map(filesIn(folder).map((file) => [file, readFileSync(join(folder, file), 'utf8')]));
+  } finally {
+    rmSync(folder, { recursive: true });
+  }
+}
+
+const STORED = unpack();
+
 /** A file of the recording, by its path in the archive. */
-export const storedText = (path: string): string =>
-  execFileSync('tar', ['-xOzf', ARCHIVE, `./${path}`], { encoding: 'utf8' });
+export function storedText(path: string): string {
+  const text = STORED.get(path);
+  if (text === undefined) throw new Error(`the recording has no ${path}`);
+  return text;
+}
 
 /** A copy that is deleted after the test. */
 export class StoredFolder {
@@ -17,10 +37,9 @@ export class StoredFolder {
   readonly fleetFile: string;
 
   constructor() {
-    const parent = temporaryFolder();
-    execFileSync('tar', ['-xzf', ARCHIVE, '-C', parent, './cloud', './gcp-evidence']);
-    this.directory = join(parent, 'cloud');
+    this.directory = join(temporaryFolder(), 'cloud');
     this.fleetFile = this.path('fleet.toml');
+    for (const [file, text] of STORED) if (!file.startsWith('beside-cloud/')) this.write(`../${file}`, text);
   }
 
   path(file: string): string {
@@ -48,12 +67,11 @@ export class StoredFolder {
 
   /** The SHA-256 of every file, by its path. */
   hashes(): Record<string, string> {
-    const files = globSync('**/{*,.*}', { cwd: this.directory }).filter((file) => statSync(this.path(file)).isFile());
     const hashOf = (file: string): string =>
       createHash('sha256')
         .update(readFileSync(this.path(file)))
         .digest('hex');
-    return Object.fromEntries(files.map((file) => [file, hashOf(file)]));
+    return Object.fromEntries(filesIn(this.directory).map((file) => [file, hashOf(file)]));
   }
 
   /** As after a checkout on Windows, and an editor that adds a byte order mark. */

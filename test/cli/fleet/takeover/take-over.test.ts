@@ -143,7 +143,7 @@ it('ends the same after a failure at any write', async () => {
     await expectWholeFleet(await take(folder));
   }
   expect(writes).toBeGreaterThan(10);
-}, 240_000);
+}, 120_000);
 
 it("records the machine's own holders, whatever kms.toml has said since", async () => {
   const folder = new StoredFolder();
