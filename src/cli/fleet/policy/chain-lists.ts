@@ -8,6 +8,7 @@ import type { List } from '../../chain/known-calls.js';
 import { withPlan } from '../../chain/newest-plan.js';
 import { listedIn } from '../../chain/rows.js';
 import { callOnboard } from '../../kms/onboard-client.js';
+import { readApps } from '../folder/apps.js';
 import { readMachines } from '../folder/machines.js';
 import { lookAt } from '../state/look.js';
 import { saveLogOf } from '../logs/saved-logs.js';
@@ -43,6 +44,9 @@ async function entriesInUse(run: Run): Promise<Record<'osImage' | 'mrAggregated'
   const images = new Set<unknown>(machines.map(({ osImage }) => osImage));
   for (const replica of [...replicas, ...leaving].filter(answersOnAdminPort))
     for (const image of await imagesInLogOf(run, replica)) images.add(image);
+  // An enclave's image is its version, which pins one root. The activation lists the images that pin the new one.
+  for (const { versions } of readApps(run.fleet).values())
+    for (const { composeHash } of versions) images.delete(composeHash);
   const devices: unknown[] = machines.map((machine) => deviceOf(run.fleet, machine));
   for (const evidence of replicas.filter(serves).flatMap((one) => one.evidence ?? [])) {
     const { device, osImage } = await deviceAndImageOf(run.fleet, evidence);
