@@ -108,7 +108,8 @@ describe('a cloud set-up of dstack-node 0.7', () => {
   it('gives the same keys from new machines, and a backup of the same root', async () => {
     const image = 'registry.example.com/dstack-kms';
     const archive = 'oci-archive:$CLONE/build/dstack-kms-lean.tar';
-    const digest = await run(`skopeo copy --quiet --digestfile /dev/stdout ${archive} docker://${image}:1`);
+    await run(`skopeo copy --quiet --preserve-digests ${archive} docker://${image}:1`);
+    const digest = await run(`skopeo inspect --format {{.Digest}} docker://${image}:1`);
     await cloud.unpackImage('dstack-0.6.6');
     await run('mv ~/dstack-0.6.6 .');
     edit('fleet.toml', 'name = "kms-1"', 'name = "kms-3"');

@@ -68,8 +68,8 @@ export class GuideFolder {
     return data;
   }
 
-  /** Writes a file from which an enclave is built into apps/<name>. */
-  saveForEnclave(name: string, file: string, text: string, mode?: number): Promise<void> {
+  /** Writes a file below apps/<name>. */
+  saveForApp(name: string, file: string, text: string, mode?: number): Promise<void> {
     return keep(join(appFolder(this.#folder, name), file), text, mode);
   }
 }

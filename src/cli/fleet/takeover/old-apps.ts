@@ -5,12 +5,13 @@ import { readToml } from '../../../lib/config/toml.js';
 import { hexText } from '../../../lib/config/values.js';
 import { sha256 } from '../../../lib/crypto/sha256.js';
 import { hex } from '../../../lib/encoding/hex.js';
-import { measureEnclave } from '../../image/enclave.js';
 import { nameValue, zoneValue } from '../../shared/fleet-file/cloud-schema.js';
 import type { AppEntry, FleetFile } from '../../shared/fleet-file/entries.js';
 import { editToml } from '../../shared/fleet-file/toml-edit.js';
 import { namedFileExists } from '../../shared/fleet-folder/named-files.js';
 import type { Root } from '../../shared/fleet-folder/roots.js';
+import { APP_COMPOSE } from '../../shared/project/project.js';
+import { enclaveHash } from '../apps/versions.js';
 import { type App, saveApps, type Version } from '../folder/apps.js';
 import type { GuideFolder } from '../folder/guide-folder.js';
 import type { PolicyView } from '../policy/policy.js';
@@ -42,8 +43,8 @@ export async function copyEnclaveFiles({ apps }: FleetFile, folder: GuideFolder)
   for (const { name } of apps.filter(({ kind }) => kind === 'enclave'))
     for (const file of ['Containerfile', 'start', 'agent.toml'].filter((one) => folder.has(`${name}/${one}`))) {
       const text = folder.text(`${name}/${file}`);
-      if (file === 'agent.toml') await folder.saveForEnclave(name, file, editToml(text, GONE_FROM_AGENT));
-      else await folder.saveForEnclave(name, file, text, file === 'start' ? 0o755 : 0o644);
+      if (file === 'agent.toml') await folder.saveForApp(name, file, editToml(text, GONE_FROM_AGENT));
+      else await folder.saveForApp(name, file, text, file === 'start' ? 0o755 : 0o644);
     }
 }
 
@@ -66,6 +67,7 @@ export async function recordVersions(
     const root = roots[rootEpoch]?.k256_pubkey;
     if (root === undefined) continue;
     const version = { number: 1, ...found.facts, gcpProjects: null, rootEpoch, root, wasAllowed: true, request: null };
+    if (found.manifest !== undefined) await folder.saveForApp(name, `1/${APP_COMPOSE}`, found.manifest);
     apps.push([name, { id, versions: [version], revocation: null }]);
   }
   await saveApps(fleet, apps);
@@ -74,20 +76,21 @@ export async function recordVersions(
 interface Found {
   readonly facts: Pick<Version, 'composeHash' | 'osImages' | 'platforms'>;
   readonly pin: unknown;
+  /** A workload's app-compose.json, by which the signers' check names the version. */
+  readonly manifest?: string;
 }
 
 async function versionInFiles(folder: GuideFolder, { name, kind, file }: AppEntry): Promise<Found | null> {
   if (kind === 'compose') {
-    const manifest = `${name}/shared/app-compose.json`;
-    if (!folder.has(manifest)) return null;
-    const composeHash = hex(sha256(folder.text(manifest)));
-    const pin = folder.read(manifest, manifestSchema).key_provider_id;
-    return { facts: { composeHash, osImages: [], platforms: ['gcp-tdx'] }, pin };
+    const path = `${name}/shared/${APP_COMPOSE}`;
+    if (!folder.has(path)) return null;
+    const [manifest, pin] = [folder.text(path), folder.read(path, manifestSchema).key_provider_id];
+    return { facts: { composeHash: hex(sha256(manifest)), osImages: [], platforms: ['gcp-tdx'] }, pin, manifest };
   }
   if (!folder.has(`${name}/agent.toml`)) return null;
   const agent = folder.read(`${name}/agent.toml`, z.unknown(), readToml);
   if (!namedFileExists(file)) return null;
-  const hash = String(valueAt((await measureEnclave(file)).json, 'os_image_hash'));
+  const hash = await enclaveHash(file);
   const pin = valueAt(agent, 'default.core.provisioning.key_provider_id');
   return { facts: { composeHash: hash, osImages: [hash], platforms: ['nitro'] }, pin };
 }

@@ -1,5 +1,6 @@
 // The second half of the takeover. It verifies everything, and then writes the records of a fleet beside the old files.
 // Each write can be repeated, and roots/0.json comes last, so a killed command leaves the takeover due.
+import { aggregatedMeasurement } from '../../../attestation/wire/aggregated-measurement.js';
 import { readRootPin } from '../../../client/root-pin.js';
 import { hex } from '../../../lib/encoding/hex.js';
 import { CommandError } from '../../../lib/errors/command-error.js';
@@ -17,7 +18,7 @@ import { readPolicy } from '../policy/change-policy.js';
 import { durationInWords } from '../policy/change.js';
 import type { PolicyView } from '../policy/policy.js';
 import { refused, type Run } from '../run.js';
-import { recordMachines, verifyMachines } from './machine-records.js';
+import { recordMachines, type Verified, verifyMachines } from './machine-records.js';
 import { copyEnclaveFiles, recordVersions } from './old-apps.js';
 import { machineNames, savedHash } from './old-machines.js';
 import { oldRootFile, pendingRoot, readOldRoots } from './old-roots.js';
@@ -35,7 +36,7 @@ export async function takeOver(run: Run, ask = evidenceOf): Promise<Run> {
   const policy = await readPolicy(run, true);
   demandRootsOfPolicy(folder, given, policy);
   const machines = await verifyMachines(run, folder, ask);
-  const roots = await verifyRoots(run, folder, given);
+  const roots = (await verifyRoots(run, folder, given)).map((root) => withoutLostMaker(root, machines));
 
   await recordVersions(fleet, folder, roots, policy?.versions ?? new Map());
   await copyEnclaveFiles(fleet, folder);
@@ -83,6 +84,12 @@ async function verifyRoots({ fleet, say }: Run, folder: GuideFolder, roots: read
     say(`Verified root epoch ${epoch}.`);
   }
   return roots;
+}
+
+/** The signers' check follows a root's evidence to a machine of the fleet. Without that machine, the root counts as adopted. */
+function withoutLostMaker(root: Root, machines: readonly Verified[]): Root {
+  const maker = root.attestation && hex(aggregatedMeasurement(Buffer.from(root.attestation, 'hex')));
+  return machines.some(({ measurement }) => measurement === maker) ? root : { ...root, attestation: '' };
 }
 
 /** Adds the table `[timelock]` if a timelock with a delay owns the contract. */

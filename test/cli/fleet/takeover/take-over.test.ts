@@ -10,6 +10,7 @@ import { readApps } from '../../../../src/cli/fleet/folder/apps.js';
 import { listedDevice, readMachines } from '../../../../src/cli/fleet/folder/machines.js';
 import { tokenForMachine, tokenOf } from '../../../../src/cli/fleet/machines/admin-tokens.js';
 import { outdatedMachines } from '../../../../src/cli/fleet/machines/machines.js';
+import { FolderProofs } from '../../../../src/cli/fleet/policy/folder-proofs.js';
 import { draftFleetFile } from '../../../../src/cli/fleet/takeover/first-file.js';
 import { takeOver } from '../../../../src/cli/fleet/takeover/take-over.js';
 import { type FleetFile, readFleetFile } from '../../../../src/cli/shared/fleet-file/fleet-file.js';
@@ -17,6 +18,8 @@ import { saveProjectNumber } from '../../../../src/cli/shared/fleet-folder/cloud
 import { recordsOf } from '../../../../src/cli/shared/fleet-folder/records.js';
 import { newestServed, trustedRoots } from '../../../../src/cli/shared/fleet-folder/roots.js';
 import { contractFunction, type Hex } from '../../../../src/kms/policy/chain/abi.js';
+import { sha256 } from '../../../../src/lib/crypto/sha256.js';
+import { hex } from '../../../../src/lib/encoding/hex.js';
 import { CommandError } from '../../../../src/lib/errors/command-error.js';
 import { DurableFiles } from '../../../../src/lib/files/durable-files.js';
 import { StoredFolder, storedText } from '../../../support/released-cloud-guide/stored-folder.js';
@@ -88,6 +91,8 @@ async function take(folder: StoredFolder, { without = [] as string[], live = '' 
 
 const stored = (file: string): string => storedText(`cloud/${file}`).trim();
 
+const WEB = hex(sha256(storedText('cloud/web/shared/app-compose.json')));
+
 async function expectWholeFleet(fleet: FleetFile): Promise<void> {
   const { ca_pubkey, k256_pubkey, attestation } = JSON.parse(stored('root-0.json'));
   expect(trustedRoots(fleet)).toEqual([{ ca_pubkey, k256_pubkey, attestation }]);
@@ -101,6 +106,8 @@ async function expectWholeFleet(fleet: FleetFile): Promise<void> {
     id: stored('web.id'),
     versions: [{ number: 1, rootEpoch: 0, root: k256_pubkey, wasAllowed: true, request: null }],
   });
+  // This also verifies the root and its maker from the new records.
+  expect(await new FolderProofs(fleet).version('web', WEB)).toMatchObject({ name: 'web@1' });
   const { tokens } = recordsOf(fleet);
   expect(tokens.map(({ path }) => statSync(path).mode & 0o777)).toEqual([0o600, 0o600]);
   const [entry] = fleet.replicas;
@@ -183,6 +190,15 @@ it('leaves a machine out by its name, and takes root_ca in place of evidence', a
   folder.edit('fleet.toml', /^/, 'root_ca = "kms-1/root-ca.pem"\n');
   const fleet = await take(folder, { without: ['kms-1'] });
   expect([readMachines(fleet), newestServed(fleet)]).toEqual([[], 0]);
+});
+
+it('verifies a root whose maker is deleted, and then counts it as adopted', async () => {
+  const folder = await drafted();
+  folder.edit('fleet.toml', /\[\[replica\]\][^[]*/, '');
+  setInstances(folder);
+  const { k256_pubkey } = JSON.parse(stored('root-0.json'));
+  expect(trustedRoots(await take(folder))).toMatchObject([{ k256_pubkey, attestation: '' }]);
+  expect(await new FolderProofs(readFleetFile(folder.fleetFile)).version('web', WEB)).toMatchObject({ name: 'web@1' });
 });
 
 it('refuses while the contract has a next root', async () => {
