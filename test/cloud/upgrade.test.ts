@@ -117,9 +117,11 @@ describe('a cloud set-up of dstack-node 0.7', () => {
     expect((await people.once('dstack fleet apply')).text).toContain('which is from before dstack-node 0.8');
     edit('fleet.toml', /^image = .*\nos_image = .*/m, `image = "${image}@${digest}"\nos_image = "dstack-0.6.6"`);
     const delays = people.delays;
-    expect(await follow(REPLACE, 'Fleets')).not.toContain('only with a proof');
+    const printed = await follow(REPLACE, 'Fleets');
+    expect(printed).toContain('kms-1 does not check that the policy allows it');
+    expect(printed).not.toContain('only with a proof');
     expect(people.delays - delays).toBe(2);
-    expect(cloud.google.instances.all().map(({ name }) => name)).toEqual(['web', 'kms-3', 'kms-4']);
+    expect(cloud.google.instances.all().map(({ name }) => name)).toEqual(['kms-3', 'kms-4', 'web']);
     const upgraded = { release: expect.stringContaining('0.8.0') };
     expect((await status()).replicas).toMatchObject([upgraded, upgraded]);
     expect(await presentKeys()).toEqual(keys);

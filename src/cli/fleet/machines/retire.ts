@@ -11,13 +11,17 @@ import type { Run } from '../run.js';
 import { look } from '../state/look.js';
 import type { Picture } from '../state/picture.js';
 import { answersOnAdminPort, lacksKeys, type Replica, serves } from '../state/replicas.js';
-import { measurementsOf } from './machines.js';
+import { comparableInputs, measurementsOf } from './machines.js';
 
 interface Leaving {
   readonly machine: Machine;
   /** null for a machine that was not asked, such as one that --without names. */
   readonly replica: Replica | null;
 }
+
+/** Such a machine never asks whether the policy allows it, so it cannot show its removal, and serves until it is stopped. */
+const ignoresRemoval = ({ machine }: Leaving): boolean =>
+  comparableInputs(machine)['settings.core.insecure_skip_self_authorization'] === 'true';
 
 /**
  * Saves the audit logs of these machines, removes their measurements from the policy in one change, and moves their
@@ -57,8 +61,13 @@ export async function retire(run: Run, picture: Picture, machines: readonly Mach
   const refused = await withSavedLogs(removed);
   // In a policy that they cannot read, the commands cannot make the removal, and a machine that does not serve cannot
   // show whether somebody has made it. So the operator is told how.
-  if (refused.some(({ replica }) => replica?.state !== 'serving') && (await readPolicy(run)) === null)
+  if (
+    refused.some((one) => one.replica?.state !== 'serving' || ignoresRemoval(one)) &&
+    (await readPolicy(run)) === null
+  )
     say(instructions(removal));
+  for (const { machine } of refused.filter(ignoresRemoval))
+    say(`Warning: ${machine.name} does not check that the policy allows it, so it gives keys until you stop it.`);
   for (const { machine } of refused) {
     say(`Retiring ${machine.name}. Shut its machine down.`);
     await retireMachine(fleet, machine);
@@ -100,7 +109,9 @@ async function saveLastLog(run: Run, { machine, replica }: Leaving): Promise<Wai
  * refuses reports the states of its roots as 'unknown'.
  */
 async function stillAllowed(fleet: FleetFile, leaving: readonly Leaving[]): Promise<string[]> {
-  const asked = leaving.filter(({ replica }) => replica !== null).map(({ machine }) => look(fleet, machine));
+  const asked = leaving
+    .filter((one) => one.replica !== null && !ignoresRemoval(one))
+    .map(({ machine }) => look(fleet, machine));
   const replicas = (await Promise.all(asked)).filter(answersOnAdminPort);
   return replicas.filter(({ port }) => port.roots[0]?.state !== 'unknown').map(({ name }) => name);
 }
