@@ -8,7 +8,6 @@ import { runInSite } from './machine/site.ts';
 process.chdir(dirname(import.meta.dirname));
 buildCloudImages();
 const files = process.argv.slice(2).filter((word) => !word.startsWith('-'));
-const withRelease = ['test/cloud/upgrade.test.ts', 'test/cloud/without-backup.test.ts'];
-if (files.length === 0 || withRelease.some((path) => files.some((file) => path.includes(file)))) buildReleasedImage();
+if (files.length === 0 || files.some((file) => 'test/cloud/upgrade.test.ts'.includes(file))) buildReleasedImage();
 const vitest = ['node_modules/vitest/vitest.mjs', 'run', '--mode', 'cloud'];
 process.exit(await runInSite([process.execPath, ...vitest, ...process.argv.slice(2)]));

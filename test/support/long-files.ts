@@ -22,6 +22,7 @@ const SLOW = [
   'docs/gcp',
   'cli/dev/compose',
   'cli/fleet/chain',
+  'cli/fleet/chain-sequences',
   'cli/fleet/apps/chain',
   'cli/fleet/apps/chain-leak',
   'cli/fleet/apps/store',

@@ -50,7 +50,8 @@ export class Workloads {
       const client = new TlsClient(this.#operator.portOf(replica), identity);
       return (await client.call(method, message).finally(() => client.close())).json();
     };
-    const { temp_ca_cert: cert, temp_ca_key: key } = await call(null, 'GetTempCaCert');
+    const { temp_ca_cert: cert, temp_ca_key: key, error } = await call(null, 'GetTempCaCert');
+    if (error !== undefined) return String(error);
     const app = typeof version === 'string' ? this.identityOf(version) : version;
     const guest = machineOf(this.#operator.practice.workspace, app);
     const answer = await call(await attestedPair(guest, { cert: String(cert), key: String(key) }), 'GetKey', {
