@@ -58,7 +58,7 @@ export class People {
       expect((await this.once(as('security'))).text).toContain('Sent the share of security');
       await this.#run(as('escrow'));
     }
-    const mayPass = /Waiting for the chain|wait a minute/.test(text);
+    const mayPass = /Waiting for the chain|wait a minute|not in force yet/.test(text);
     if (mayPass || checks.length > 0) await chain.finalize();
     if (mayPass || [names, checks, deletions, restores].some(({ length }) => length > 0)) return true;
     if (!text.includes('Waiting for the timelock')) return false;
