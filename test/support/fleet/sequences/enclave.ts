@@ -75,7 +75,10 @@ export class Enclave {
       try {
         this.certifiers.add(hex(keyIn(String((await kms.signCert(csr, signature, '')).at(-1)))));
       } catch (error) {
-        if (!(error instanceof KmsClientError) || !['UNAUTHORIZED', 'MEASUREMENT_NOT_FOUND'].includes(String(error.kmsCode)))
+        if (
+          !(error instanceof KmsClientError) ||
+          !['UNAUTHORIZED', 'MEASUREMENT_NOT_FOUND'].includes(String(error.kmsCode))
+        )
           throw error;
         trace.push(`    ${name} refuses the enclave: ${error.message}`);
       }
