@@ -142,6 +142,8 @@ export class WireServers {
       });
       session.setTimeout(this.#limits.sessionTimeout, () => this.#endIdle(session));
     });
+    // Node hands each buffered piece to the session, and throws where nobody can catch it if an earlier one has ended that.
+    if (frames.readableLength > 0) frames.unshift(frames.read(frames.readableLength));
     // Creates the session, and emits the event above, before it returns.
     this.#http2.emit('connection', frames);
   }

@@ -1,4 +1,6 @@
+import { once } from 'node:events';
 import { Session } from 'node:inspector/promises';
+import { connect as connectTcp, type Socket } from 'node:net';
 import { connect } from 'node:tls';
 import { expect, it, onTestFinished, vi } from 'vitest';
 import { listenTls } from '../../../src/http/listen/tls.js';
@@ -42,3 +44,30 @@ it('2,000 HTTP/2 connections that break before they acknowledge the settings lea
   };
   await expect.poll(survivors, { timeout: 20_000, interval: 500 }).toBe(0);
 }, 180_000);
+
+it('a client that sends a broken piece and another one, and resets while its session waits for its turn, ends no process', async () => {
+  const identity = { ...serverIdentity, askForCertificate: false };
+  const listener = await listenTls({ host: '127.0.0.1', port: 0 }, identity, { handler: handlerOf() });
+  onTestFinished(() => listener.stop(0));
+  const pieces = [Buffer.from('this is not the preface of HTTP/2'), BROKEN];
+  const { serveHttp2 } = WireServers.prototype;
+  const served = Promise.withResolvers<Socket>();
+  const tcp = connectTcp({ ...placeOf(listener), noDelay: true }).on('error', () => undefined);
+  vi.spyOn(WireServers.prototype, 'serveHttp2').mockImplementationOnce(async function (this: WireServers, ...args) {
+    await vi.waitUntil(() => args[0].readableLength === Buffer.concat(pieces).length, { timeout: 10_000 });
+    setImmediate(() => {
+      tcp.resetAndDestroy();
+      serveHttp2.apply(this, args);
+      served.resolve(args[0]);
+    });
+  });
+  const socket = connect({ socket: tcp, rejectUnauthorized: false, ALPNProtocols: ['h2'] }).on(
+    'error',
+    () => undefined,
+  );
+  await once(socket.resume(), 'secureConnect');
+  for (const piece of pieces) await new Promise((resolve) => socket.write(piece, resolve));
+  // The test runner fails on the uncaught error that would end the process.
+  const accepted = await served.promise;
+  await expect.poll(() => accepted.destroyed).toBe(true);
+});
