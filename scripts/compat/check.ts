@@ -12,7 +12,7 @@ import { lostFacts, readFacts, RECORDINGS, REPOSITORY } from './facts.ts';
 import { namesInChangelog, withoutStep } from './gone-names.ts';
 import { tryMixedReplicas } from './mixed-replicas.ts';
 import { inCopyOf, type Observed, readStored } from './read-stored.ts';
-import { tryFleetUpgrade } from './released-fleet.ts';
+import { tryFleetUpgrade, tryFleetWithDatabase } from './released-fleet.ts';
 import { sdkVersionProblems } from './sdk-versions.ts';
 import { holdingSettings } from './settings.ts';
 
@@ -64,3 +64,5 @@ void test(`${last}, its replica beside today's`, (t) =>
   inCopyOf(archiveOf(last), () => tryMixedReplicas(t, releases())));
 void test(`${last}, its fleet is upgraded by the changelog's steps`, (t) =>
   inCopyOf(archiveOf(last), () => tryFleetUpgrade(t, releases())));
+void test(`${last}, its fleet with a database is taken over`, () =>
+  inCopyOf(archiveOf(last), () => tryFleetWithDatabase(releases())));

@@ -13,7 +13,7 @@ const DRAFT = 'database/draft.json';
 const KEYS = 'database/keys';
 
 /** Runs `work` with a server that has the roles of the guide, and two editors. */
-async function withServer(checkout: Checkout, work: (server: PostgresServer) => Promise<void>): Promise<void> {
+export async function withServer(checkout: Checkout, work: (server: PostgresServer) => Promise<void>): Promise<void> {
   const server = await PostgresServer.start();
   try {
     server.sql(checkout.read('deploy/policy/database/roles.sql'), 'policy', {

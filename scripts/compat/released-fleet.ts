@@ -5,6 +5,7 @@ import { appendFileSync, existsSync, globSync, readFileSync, writeFileSync } fro
 import { resolve } from 'node:path';
 import type { TestContext } from 'node:test';
 import { type Checkout, curl, readJson, type Releases, type Untyped } from './checkout.ts';
+import { withServer } from './policy-database.ts';
 import { APPS, hashOf, POLICY_ADDRESS, PracticeFleet, replicaTable, urlOf, withFleetPorts } from './practice-fleet.ts';
 import { fetchIdentity } from './services.ts';
 
@@ -102,6 +103,34 @@ export async function tryFleetUpgrade(t: TestContext, { release, today }: Releas
     await withPolicyService(release, beforeTheService);
     await withPolicyService(today, replace);
   }).finally(() => Promise.all([oldHost.close(), newHost.close()]));
+}
+
+/** The same fleet, which the release has moved to PostgreSQL. Its machines, database and policy service stay as they are. */
+export async function tryFleetWithDatabase({ release, today }: Releases): Promise<void> {
+  const fleet = new PracticeFleet(FOLDER, today);
+  const keysAt = (letter: string): Promise<object[]> =>
+    Promise.all(Object.keys(CLIENTS).map((client) => fleet.keyOf(letter, client)));
+  const { keys } = await makeFleet(release, keysAt);
+  const host = await hostOf(release);
+  const takeOver = async (editor: string): Promise<void> => {
+    for (const machine of await today.call('readMachines', { directory: resolve(FOLDER) })) await host.boot(machine);
+    await new PracticeFleet(FOLDER, release).run('backup');
+    const machines = fleet.machines();
+    await fleet.run('backup');
+    const { findings } = JSON.parse(await fleet.run('apply --json', 4));
+    assert.partialDeepStrictEqual(findings, [{ code: 'OUTDATED' }, { code: 'OUTDATED' }]);
+    assert.deepEqual(fleet.machines(), machines);
+    for (const letter of 'cd') assert.deepEqual(await keysAt(letter), keys);
+    await today.dstack(`policy revoke --compose-hash ${hashOf('staying-1')} --policy ${editor}`);
+    for (const letter of 'cd') assert.ok('code' in (await fleet.keyOf(letter, 'staying-1')));
+  };
+  await withServer(release, async (server) => {
+    await release.dstack(`policy import ${FOLDER}/policy.json --policy ${server.url('policy_owner')}`);
+    writeFileSync(FILE, readFileSync(FILE, 'utf8').replace(/^policy = .*/m, `policy = "${server.url('operator')}"`));
+    const serve = `policy serve --policy ${server.url('policy_service')} --listen ${POLICY_ADDRESS}`;
+    const isUp = (output: string): boolean => output.includes(POLICY_ADDRESS);
+    await withFleetPorts(() => release.serving(serve, isUp, () => takeOver(server.url('operator'))));
+  }).finally(() => host.close());
 }
 
 /** What `dstack kms check` says of the applications in the saved log of kms-c, under that machine's edited settings. */
