@@ -1,4 +1,5 @@
 // One whole life of a fleet in the cloud, in order, by docs/guides/cloud.md. The oracle is the keys that KMSs release.
+// FLEET_SEED draws the order of the later jobs, and kills commands.
 import { createHash, X509Certificate } from 'node:crypto';
 import { connect } from 'node:net';
 import { Code, createClient } from '@connectrpc/connect';
@@ -7,7 +8,9 @@ import { afterAll, beforeAll, describe, expect, it } from 'vitest';
 import { GuestAgent } from '../../gen/dstack/guestagent/v1/guest_agent_pb.js';
 import { hex } from '../../src/lib/encoding/hex.js';
 import { A_KEY, GUIDE, HOLDERS, Operator } from '../support/cloud-guide/operator.js';
+import { Invariants } from '../support/cloud-guide/invariants.js';
 import { Thief } from '../support/cloud-guide/thief.js';
+import { drawFrom } from '../support/fleet/draws.js';
 import { callAgent, IMAGE_SOCKET, SERVICE_SOCKET } from '../support/machine/agent-service.js';
 import type { Guest } from '../support/machine/guest.js';
 import { CHECKOUT } from '../support/machine/laptop.js';
@@ -17,14 +20,22 @@ const ISSUER = 'https://tokens.example.com';
 const [AGENT, WEB] = ['dstack-dstack-agent-1', 'dstack-web-1'];
 const PATIENTLY = { timeout: 120_000, interval: 500 };
 const REFUSED = { error: expect.any(String) };
+const pick = process.env['FLEET_SEED'] === undefined ? null : drawFrom(Number(process.env['FLEET_SEED']));
 
 let operator: Operator;
-let key: string;
-beforeAll(async () => void (operator = await Operator.start()));
+let invariants: Invariants;
+/** The running version of the workload, its key, and the epoch of that key's root. */
+let [version, key, rootEpoch] = [2, '', 0];
+beforeAll(async () => {
+  operator = await Operator.start();
+  invariants = new Invariants(operator);
+  operator.people.check = () => invariants.check();
+  if (pick !== null) operator.people.patience = () => pick(0, 0, 0, 0, 1, 2, 4, 8);
+});
 afterAll(() => operator.cloud.stop());
 
-const fleet = (words: string, until?: RegExp): Promise<string> =>
-  operator.people.finish(`dstack fleet ${words}`, until);
+const fleet = (words: string, until?: RegExp, repeated = words): Promise<string> =>
+  operator.people.finish(`dstack fleet ${words}`, until, `dstack fleet ${repeated}`);
 
 const machines = async (): Promise<string[]> =>
   (await operator.run("gcloud compute instances list --format=json | jq -r '.[].name' | sort")).split('\n');
@@ -68,15 +79,15 @@ it("the first version takes no delay, brings the file's delay, and gets no key o
 });
 
 it('an upgrade keeps the key, and it and the revocation take one delay each', async () => {
+  const first = await Thief.steal(operator, 'kms-1', 1);
+  expect(await first.askAsWorkload('kms-1')).toHaveProperty('k256_key');
   const file = 'web/docker-compose.yaml';
   operator.edit(file, '/var/run/dstack.sock:/run/dstack/dstack.sock', 'dstack:/run/dstack:ro');
   operator.append(file, operator.excerpt('Upgrade the workload', 'yaml'));
   await operator.within(2, () => operator.follow('Upgrade the workload', 'Run an enclave'));
   await expectWorkloadToShowKey();
-  await operator.run(`cp -r apps/web/1 first && jq '.gcp_config.instance_name = "first"' apps/web/1/app.json >first/app.json &&
-    dstack-cloud -C first deploy`);
-  expect(operator.cloud.google.instance('first').bootError).toContain('Compose hash not allowed');
-  await operator.cloud.google.delete('first');
+  expect(await operator.bootErrorOf(1)).toContain('Compose hash not allowed');
+  invariants.revoked.push(first);
 });
 
 describe('the workload on its stock image', () => {
@@ -153,69 +164,90 @@ it('an enclave gets a key of its own after one delay', async () => {
   expect(got).not.toEqual({ key });
 });
 
-it('a replica that Google has moved serves again after one delay', async () => {
-  const { cloud } = operator;
-  expect(await cloud.google.moveToAnotherHost('kms-1')).toBe('');
-  await operator.untilReady('kms-1', /does not list the device of this KMS.* 503$/s);
-  expect(await operator.within(1, () => fleet('apply'))).toContain('Verified kms-1 on a new host');
-  await operator.untilReady('kms-1');
-});
+async function move(): Promise<void> {
+  const [name] = operator.replicas;
+  expect(await operator.cloud.google.moveToAnotherHost(name)).toBe('');
+  await operator.untilReady(name, /does not list the device of this KMS.* 503$/s);
+  expect(await operator.within(1, () => fleet('apply'))).toContain(`allow the present host of ${name}`);
+  await operator.untilReady(name);
+}
 
-it('after new firmware has locked every disk, new replicas give the same key after one delay', async () => {
-  const { cloud } = operator;
+async function cancel(): Promise<void> {
+  operator.append('web/docker-compose.yaml', '# The signers do not want this.\n');
+  const asked = await fleet('allow web', /Waiting for the timelock/);
+  await operator.cancelChange();
+  await operator.cloud.chain.passDelay();
+  expect(await fleet('apply')).not.toContain('Change ');
+  expect(await operator.bootErrorOf(Number(/allow web@(\d+)/.exec(asked)?.[1]))).toContain('Compose hash not allowed');
+}
+
+async function changeFirmware(): Promise<void> {
+  const { cloud, replicas: locked } = operator;
   const pcr0 = cloud.google.changeFirmware();
-  for (const name of ['kms-1', 'kms-2'])
-    expect(await cloud.google.restart(name)).toContain('Failed to open encrypted data disk');
-  operator.replaceReplicas(1);
+  for (const name of locked) expect(await cloud.google.restart(name)).toContain('Failed to open encrypted data disk');
+  operator.replaceReplicas();
   const setting = operator.excerpt('Google has changed its firmware', 'toml').replace('<new value>', pcr0);
   operator.edit('fleet.toml', '[settings.core]\n', `[settings.core]\n${setting}`);
-  const command = 'apply --without kms-1 --without kms-2';
+  const command = `apply --without ${locked.join(' --without ')}`;
   await operator.within(1, () => fleet(command, /Change \d+: remove/));
   expect(await cloud.keyOf('web')).toEqual({ key });
   await operator.within(1, () => fleet(command));
-  expect(await machines()).toEqual(['kms-3', 'kms-4', 'web']);
-});
+  expect(await machines()).toEqual([...operator.replicas, 'web']);
+}
 
-it('a rotation takes two delays, and the workload can still get its earlier key', async () => {
-  const { cloud } = operator;
+async function rotate(): Promise<void> {
+  const { cloud, run } = operator;
   const printed = await operator.within(2, async () => {
     await fleet('rotate', /rotate --activate/);
     await fleet('allow web', /rotate --activate/);
-    await operator.run('cp -r issuer/tokens.example.com ~/published');
-    const stop = await fleet('rotate --activate', /signer could not boot/);
-    return fleet(`rotate --activate ${/--without \w{40}/.exec(stop)?.[0]}`);
+    await run('cp -r issuer/tokens.example.com ~/published');
+    // A leak has revoked the enclave.
+    if (invariants.stolen === null) await fleet('rotate --activate', /signer could not boot/);
+    return fleet(`rotate --activate --without ${await run('jq -r .apps.signer.id apps.json')}`);
   });
-  await operator.deploy(printed);
+  version = await operator.deploy(printed);
   const { guest } = cloud.google.instance('web');
   const getKey = (epochs = {}) => callAgent(guest, SERVICE_SOCKET, 'GetKey', { path: 'my-api-key', ...epochs });
-  await expect.poll(() => getKey({ root_epoch: 0, app_epoch: 0 }), PATIENTLY).toMatchObject({ key });
+  await expect.poll(() => getKey({ root_epoch: rootEpoch, app_epoch: 0 }), PATIENTLY).toMatchObject({ key });
   const rotated = String((await getKey())['key']);
   expect(rotated).not.toBe(key);
-  key = rotated;
-});
+  [key, rootEpoch] = [rotated, rootEpoch + 1];
+}
 
-it('a leak takes two delays, and the thief of the root gets no new key', async () => {
+async function leak(): Promise<void> {
   const { cloud } = operator;
-  const thief = await Thief.steal(operator, 'kms-4', 3);
-  expect(await thief.askAsWorkload('kms-4')).toHaveProperty('k256_key');
-  operator.replaceReplicas(3);
+  const thief = await Thief.steal(operator, operator.replicas[1], version);
+  invariants.stolen = { thief, key: (await thief.askAsWorkload(operator.replicas[1]))['k256_key'] };
+  expect(invariants.stolen.key).toBeDefined();
+  operator.replaceReplicas();
   const printed = await operator.within(2, async () => {
-    await fleet('rotate --leaked', /rotate --leaked --activate/);
+    await fleet('rotate --leaked', /rotate --leaked --activate/, 'apply');
     await fleet('allow web', /rotate --leaked --activate/);
-    return fleet('rotate --leaked --activate');
+    return fleet('rotate --leaked --activate', undefined, 'apply');
   });
-  for (const kms of ['kms-5', 'kms-6']) {
-    expect(await thief.askAsWorkload(kms)).toEqual(expect.objectContaining(REFUSED));
-    expect(await thief.askAsKms(kms)).toEqual(expect.objectContaining(REFUSED));
+  for (const kms of operator.replicas) {
+    expect(await thief.askAsWorkload(kms)).toMatchObject(REFUSED);
+    expect(await thief.askAsKms(kms)).toMatchObject(REFUSED);
   }
   expect(await cloud.keyOf('signer')).toEqual(REFUSED);
-  await operator.deploy(printed);
+  version = await operator.deploy(printed);
   const after = await cloud.google.instance('web').getKey('my-api-key');
   expect({ key: after }).toEqual(A_KEY);
   expect(after).not.toBe(key);
+  [key, rootEpoch] = [after, rootEpoch + 1];
   await operator.within(0, () => fleet('apply'));
-  expect(await machines()).toEqual(['kms-5', 'kms-6', 'web']);
+  expect(await machines()).toEqual([...operator.replicas, 'web']);
+}
+
+const jobs = Object.entries({
+  'a replica that Google has moved serves again after one delay': move,
+  'a version whose change the signers have cancelled gets no key': cancel,
+  'after new firmware has locked every disk, new replicas give the same key after one delay': changeFirmware,
+  'a rotation takes two delays, and the workload can still get its earlier key': rotate,
+  'a leak takes two delays, and the thief of the root gets no new key': leak,
 });
+while (jobs.length > 0)
+  for (const [title, job] of jobs.splice(pick?.(...jobs.keys()) ?? 0, 1)) it(title, { timeout: 900_000 }, job);
 
 it("an enclave's image has what its start script needs, and holds the application back without keys", async () => {
   const builder = await operator.cloud.terminal(CHECKOUT);

@@ -3,9 +3,11 @@
 import { isInTurn } from './sample.js';
 
 const SLOW = [
+  'cli/fleet/chain-sequences',
   'cli/fleet/archived-logs',
   'cli/fleet/guards',
   'cli/fleet/life',
+  'cli/fleet/store-sequences',
   'cli/fleet/team',
   'cli/fleet/restored-database',
   'cli/fleet/two-copies',
@@ -22,7 +24,6 @@ const SLOW = [
   'docs/gcp',
   'cli/dev/compose',
   'cli/fleet/chain',
-  'cli/fleet/chain-sequences',
   'cli/fleet/apps/chain',
   'cli/fleet/apps/chain-leak',
   'cli/fleet/apps/store',

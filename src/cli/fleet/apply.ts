@@ -3,30 +3,39 @@ import { kmsUrlsOf } from '../shared/fleet-file/cloud-file.js';
 import { recordsOf } from '../shared/fleet-folder/records.js';
 import { newestServed, trustedRoots } from '../shared/fleet-folder/roots.js';
 import { continueRevocations } from './apps/revoke.js';
-import { about, PersonMustAct } from './finding.js';
+import { about, finding, PersonMustAct } from './finding.js';
 import { readMachines } from './folder/machines.js';
 import { judge } from './judge/judge.js';
 import { pinFindings } from './judge/pins.js';
 import { unrecordedLeakWarning } from './leak/leak-advice.js';
+import { isReplacingRoot } from './leak/open-leak.js';
 import { updateAdminAddresses } from './machines/adoption.js';
 import { converge } from './planner/converge.js';
 import { RULES } from './planner/rules.js';
+import { continueReplacement, openRootRequest } from './root-requests.js';
 import { type Run, warn } from './run.js';
 import { whatWasNotChecked } from './state/demand.js';
 import { adoptRoots } from './state/trusted-roots.js';
 
-/** Makes the fleet match fleet.toml, and continues the requests about applications. Returns the closing sentences. */
+/** Makes the fleet match fleet.toml, and continues every open request. Returns the closing sentences. */
 export async function apply(run: Run): Promise<readonly string[]> {
   const { fleet } = run;
-  const leakWarning = unrecordedLeakWarning(fleet);
-  if (leakWarning !== null) run.say(leakWarning);
-  warnOfChangedPins(run);
+  const request = openRootRequest(run);
   // No fault of the fleet holds up a revocation.
   const revocation = await continueRevocations(run);
   for (const line of revocation?.text.split('\n') ?? []) run.say(line);
+  if (isReplacingRoot(recordsOf(fleet).leak)) {
+    const lines = await continueReplacement(run);
+    if (revocation === null) return lines;
+    throw new PersonMustAct(finding('NOTE', '', lines), revocation);
+  }
+  const leakWarning = unrecordedLeakWarning(fleet);
+  if (leakWarning !== null) run.say(leakWarning);
+  warnOfChangedPins(run);
   await adoptRoots(run);
   await updateAdminAddresses(fleet);
   const picture = await converge(run, RULES.apply);
+  for (const line of (await request?.()) ?? []) run.say(line);
   if (revocation !== null) throw new PersonMustAct(revocation);
   const urls = fleet.gcp === null ? picture.replicas.map(({ url }) => url) : kmsUrlsOf(fleet);
   return [

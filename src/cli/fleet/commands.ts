@@ -65,11 +65,7 @@ export async function applyFleet(options: FleetOptions, say: Run['say']): Promis
   const questions = await draftFleetFile(options.file, (line) => say(printable(line)));
   if (questions.length > 0) return yourTurn([...questions, REPEAT], [], []);
   await pinProviders(options.file, (line) => say(printable(line)));
-  return runLocked(
-    options,
-    say,
-    unlessLeakIsOpen(async (run) => apply(await takeOver(run))),
-  );
+  return runLocked(options, say, async (run) => apply(await takeOver(run)));
 }
 
 export async function allowFleet(

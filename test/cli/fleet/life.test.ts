@@ -116,9 +116,10 @@ it('leaves a leaked root and a prepared one in four commands', async () => {
   await operator.runKilled('rotate --leaked', 4);
   expect(globSync('issuer', { cwd: practice.directory }), 'the leaked token keys').toEqual([]);
   await practice.deploy('g', 'h', 'i');
-  expect(await operator.run('apply', 1)).toContain('the leaked root is being replaced');
+  expect(await operator.run('backup', 1)).toContain('the leaked root is being replaced');
   expect(await operator.run('rotate --leaked --revoke', 1)).toContain('not replaced yet');
-  await operator.runKilled('rotate --leaked', 4);
+  expect(await operator.runKilled('apply', 4)).toContain('rotate --leaked --activate');
+  expect(operator.policy.currentRootEpoch).toBe(1);
   // Another workstation, which knows of no leak, registers that root again.
   const { rootEpochs } = operator.policy;
   writeFileSync(practice.policyFile, JSON.stringify({ ...operator.policy, rootEpochs: [...rootEpochs, stolen] }));

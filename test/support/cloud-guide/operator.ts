@@ -2,6 +2,11 @@
 import { generateX25519Identity, identityToRecipient } from 'age-encryption';
 import { stringify as toToml } from 'smol-toml';
 import { expect } from 'vitest';
+import { CANCEL, idOf } from '../../../src/cli/chain/timelock.js';
+import { readChanges } from '../../../src/cli/fleet/folder/changes.js';
+import { proposalOf } from '../../../src/cli/fleet/policy/chain-fates.js';
+import { contractFunction } from '../../../src/kms/policy/chain/abi.js';
+import { USER } from '../machine/enter.js';
 import { publishAgentService, agentDigest } from '../machine/agent-service.js';
 import { Cloud } from '../machine/cloud/cloud.js';
 import { CHECKOUT } from '../machine/laptop.js';
@@ -21,6 +26,7 @@ export class Operator {
   readonly people: People;
   /** Words of the page, with what the reader puts in their place. */
   readonly #own: Record<string, string> = { GENUINE: 'SIMULATED' };
+  #firstReplica = 1;
 
   private constructor(cloud: Cloud, { run }: Terminal) {
     this.cloud = cloud;
@@ -104,15 +110,42 @@ export class Operator {
     this.edit(file, /$/, `\n${text}`);
   }
 
-  /** Replaces the two replicas by those with the next two numbers. */
-  replaceReplicas(first: number): void {
-    for (const number of [first, first + 1]) this.edit('fleet.toml', `"kms-${number}"`, `"kms-${number + 2}"`);
+  get replicas(): readonly [string, string] {
+    return [`kms-${this.#firstReplica}`, `kms-${this.#firstReplica + 1}`];
   }
 
-  /** Runs the deployment that a command has printed, over the machine of the version before. */
-  async deploy(printed: string): Promise<void> {
-    await this.run(`${/^ +(DSTACK_CLOUD_CONFIG=.* deploy)$/m.exec(printed)?.[1]} --delete`);
+  /** Replaces the two replicas by those with the next two numbers. */
+  replaceReplicas(): void {
+    const before = this.replicas;
+    this.#firstReplica += 2;
+    for (const [at, name] of before.entries()) this.edit('fleet.toml', `"${name}"`, `"${this.replicas[at]}"`);
+  }
+
+  /** Has the signers cancel the newest change. */
+  async cancelChange(): Promise<void> {
+    const { laptop, chain } = this.cloud;
+    const newest = readChanges({ directory: laptop.path(`${USER.home}/cloud`) }).slice(-1);
+    const data = newest.map((one) => contractFunction(CANCEL)(idOf(proposalOf(one))).data);
+    await chain.governance.send(data.map((one) => ({ to: chain.governance.timelock, data: one })));
+    await chain.finalize();
+  }
+
+  /** Runs the deployment that a command has printed, over the machine of the version before. Returns its version. */
+  async deploy(printed: string): Promise<number> {
+    const [, command, version] = /^ +(DSTACK_CLOUD_CONFIG=.*\/(\d+) deploy)$/m.exec(printed) ?? [];
+    await this.run(`${command} --delete`);
     this.cloud.google.point('web', 'web');
+    return Number(version);
+  }
+
+  /** Boots a version of the workload beside the running one. Returns the error of that boot. */
+  async bootErrorOf(version: number): Promise<string> {
+    const folder = `apps/web/${version}`;
+    await this.run(`rm -rf other && cp -r ${folder} other && jq '.gcp_config.instance_name = "other"' ${folder}/app.json >other/app.json &&
+      DSTACK_CLOUD_CONFIG=${folder}/dstack-cloud.json dstack-cloud -C other deploy --delete`);
+    const { bootError } = this.cloud.google.instance('other');
+    await this.cloud.google.delete('other');
+    return bootError;
   }
 
   /** Returns what a job prints, and checks how many of the timelock's delays it takes. */

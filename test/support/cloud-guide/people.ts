@@ -10,8 +10,10 @@ const found = (text: string, pattern: RegExp): string[][] => [...text.matchAll(p
 export class People {
   /** How often they have waited for the timelock. */
   delays = 0;
-  /** All that the signers have read. */
-  explained = '';
+  /** Runs after each fleet command. */
+  check = async (): Promise<void> => {};
+  /** The seconds after which the next command is killed; 0 lets it run. */
+  patience = (): number => 0;
   readonly #cloud: Cloud;
   readonly #run: Terminal['run'];
 
@@ -27,13 +29,17 @@ export class People {
 
   /**
    * Repeats a command and does what it waits for, until it succeeds or its output matches `until`.
+   * @param repeated the command of the later runs
    * @returns the output of all runs
    */
-  async finish(command: string, until?: RegExp): Promise<string> {
+  async finish(command: string, until?: RegExp, repeated = command): Promise<string> {
     let all = '';
     for (let runs = 0; runs < MAX_RUNS; runs++) {
-      const { status, text } = await this.once(command);
+      const [words, seconds] = [runs === 0 ? command : repeated, this.patience()];
+      if (seconds > 0) all += `${(await this.once(`timeout -s KILL ${seconds} ${words}`)).text}\n`;
+      const { status, text } = await this.once(words);
       all += `${text}\n`;
+      await this.check();
       if (until === undefined ? status === 0 : until.test(text)) return all;
       expect(status, `${command}\n${all}`).toBe(4);
       expect(await this.#act(text), `nobody can act on this:\n${text}`).toBe(true);
@@ -48,7 +54,7 @@ export class People {
     for (const [label = '', address = ''] of names) google.names.set(label, address);
     expect(text, 'only the Safe can send a change').not.toContain('cast send');
     const checks = found(text, /`(dstack chain check --explain (\S+).*)`/g);
-    for (const [check, file] of checks) this.explained += await this.#run(`${check} && safe-import ${file}`);
+    for (const [check, file] of checks) await this.#run(`${check} && safe-import ${file}`);
     const deletions = found(text, /^ +(gcloud .* (?:delete|rm) .*)$/gm);
     for (const [deletion = ''] of deletions) await this.#run(deletion);
     const restores = found(text, /their copy of (\S+):\n +(dstack kms restore .*)/g);

@@ -58,7 +58,7 @@ function withNextStep({ machines, outdated }: Picture, found: Finding): Finding 
   const adopted = machines.find((one) => one.name === name && one.isAdopted);
   if (adopted !== undefined && changedKeys.every((key) => key === 'admin'))
     return { ...found, text: `${name}: the fleet file now has another admin address for it. Run \`${command}\`` };
-  // Only `apply` adopts a machine, and it refuses while a leaked root is being replaced.
+  // No machine is adopted while a leaked root is being replaced.
   const aboutUrl = adopted !== undefined && command === APPLY ? changedUrlAdvice(adopted, changedKeys) : null;
   if (aboutUrl !== null) return { ...found, text: aboutUrl };
   return { ...found, text: `${text}. ${code === 'REPLACED' ? REMOVE_OUTDATED : ADD_SUCCESSORS}` };

@@ -1,4 +1,4 @@
-// The advice for each step after the leak of a root. rotate-leaked.ts decides when to give it.
+// The advice for each step after the leak of a root. The planner and rotate-leaked.ts decide when to give it.
 import { allowAdvice } from '../apps/versions.js';
 import { LOSE_MUTUAL_TLS } from '../../delayed-effects.js';
 import { type Finding, finding, PersonMustAct } from '../finding.js';
@@ -109,7 +109,7 @@ export function askForOtherMachines({ path }: FleetFile, changedKeys: readonly s
   );
 }
 
-export function askForActivation(fleet: FleetFile, epoch: number, root: Root): PersonMustAct {
+export function askToActivateAfterLeak(fleet: FleetFile, epoch: number, root: Root): PersonMustAct {
   const command = `${AFTER_LEAK} --activate`;
   const lines = [
     `Root epoch ${epoch} is made and verified. From its activation on, the old KMSs serve nothing, no earlier version is allowed, and no dstack guest with the old pin boots.`,
@@ -195,4 +195,10 @@ export function closingWords(fleet: FleetFile, hasCheckedVersions: boolean): str
       `No machine from before the leak is allowed any more, and no such version of an application in ${fleet.path}.`,
     ];
   return ['No machine and no version from before the leak is allowed any more.'];
+}
+
+/** Asks the operator to deploy a new machine again, because its disk has keys that these steps have not verified. */
+export function askForEmptyDisk({ name }: Pick<Machine, 'name'>): PersonMustAct {
+  const text = `${name} has keys already, but no new root from it was verified here. Deploy it again on an empty disk, and repeat this command. See "Deploy a machine again" in docs/guides/disaster-recovery.md.`;
+  return new PersonMustAct(finding('SPOILED_DISK', name, text));
 }

@@ -1,11 +1,21 @@
 // Makes the root that follows a leak, and puts it in force. The old machines are those from before the leak, which have
 // left fleet.toml.
+import { readPast, versionsBeforeRoot } from '../../policy/past.js';
+import { ensureBackup } from '../backup/backup.js';
+import { askForEmptyDisk } from './leak-advice.js';
+import { checkHandovers, retireOldMachines } from './leak-logs.js';
+import { openLeak } from './open-leak.js';
 import { allowancesDue, removalsBeforeRoot } from '../apps/requests.js';
 import { readApps } from '../folder/apps.js';
 import { listsOf } from '../policy/chain-lists.js';
-import { DEPLOY_AGAIN, finding, PersonMustAct } from '../finding.js';
+import { DEPLOY_AGAIN } from '../finding.js';
 import { readMachines } from '../folder/machines.js';
-import { type Leak, recordsOf, saveLeak } from '../../shared/fleet-folder/records.js';
+import {
+  addVersionsToLeak,
+  recordsOf,
+  saveLeak,
+  savePolicyBeforeActivation,
+} from '../../shared/fleet-folder/records.js';
 import { type Root, trustedRoots } from '../../shared/fleet-folder/roots.js';
 import { closeHandoverWindows, finishSetup, provision, rootInSetupOf, sourceAmong } from '../machines/handover.js';
 import { demandOldMachine } from './leak-source.js';
@@ -13,32 +23,28 @@ import { lookAt } from '../state/look.js';
 import { measurementsOf } from '../machines/machines.js';
 import { changePolicy, readPolicy } from '../policy/change-policy.js';
 import { activation, type Change, registration } from '../policy/change.js';
-import { allowedComposeHashes } from '../policy/store-contents.js';
-import { answersOnAdminPort, listedNamesByMeasurement, type Replica, serves } from '../state/replicas.js';
+import { allowedComposeHashes, policyCopy } from '../policy/store-contents.js';
+import { answersOnAdminPort, listedNamesByMeasurement, type Replica } from '../state/replicas.js';
 import { refused, type Run } from '../run.js';
 import { isSameRoot, trustRootInSetup } from '../state/trusted-roots.js';
 
 /**
- * Returns the verified root that follows the leak. The first of the new machines joins an old one, and creates that
- * root in the same call. A repeated run finds that root again.
- * @param replicas the new machines
+ * Has a new machine join an old one, and create the root that follows the leak in the same call. A repeated run finds
+ * that root again.
  */
-export async function makeRoot(run: Run, replicas: readonly Replica[], leak: Leak): Promise<Root> {
-  const epoch = leak.rootEpoch;
-  const trusted = trustedRoots(run.fleet);
-  // If a new machine serves already, it has its keys, and an earlier run must have verified the new root.
-  const serving = replicas.find(serves);
-  if (serving !== undefined) {
-    const verified = trusted[epoch];
-    if (verified === undefined) throw askForEmptyDisk(serving);
-    return verified;
+export async function makeRoot(run: Run, maker: Replica): Promise<void> {
+  const { fleet } = run;
+  const epoch = openLeak(fleet).rootEpoch;
+  const trusted = trustedRoots(fleet);
+  // Until the new root exists, every version so far pins the leaked one. A version that is allowed later may pin either.
+  if (trusted.length <= epoch) {
+    const earlier = versionsBeforeRoot(await readPast(fleet.policy), epoch);
+    await addVersionsToLeak(fleet, [...(await allowedComposeHashes(fleet)), ...earlier]);
   }
-  const [maker] = replicas;
-  if (maker === undefined) throw refused('no replica is left to make the new root. Name fewer with --without');
   const madeEarlier = await rootInSetupOf(maker);
   // A root without evidence was not made by this machine. It may come from a backup.
   if (madeEarlier?.attestation === '') throw askForEmptyDisk(maker);
-  if (madeEarlier === null) await demandOldMachine(run, leak);
+  if (madeEarlier === null) await demandOldMachine(run);
   await preparePolicy(run, epoch, trusted[0]);
   const old = await lookAt(run, 'leaving');
   await closeHandoverWindows(run, old);
@@ -49,13 +55,6 @@ export async function makeRoot(run: Run, replicas: readonly Replica[], leak: Lea
       `If a machine that you have left out made the earlier root, deploy it again on an empty disk before you use it: ${DEPLOY_AGAIN}.`,
     );
   await finishSetup(run, maker);
-  return root;
-}
-
-/** Asks the operator to deploy a new machine again, because its disk has keys that these steps have not verified. */
-function askForEmptyDisk({ name }: Replica): PersonMustAct {
-  const text = `${name} has keys already, but no new root from it was verified here. Deploy it again on an empty disk, and repeat this command. See "Deploy a machine again" in docs/guides/disaster-recovery.md.`;
-  return new PersonMustAct(finding('SPOILED_DISK', name, text));
 }
 
 /**
@@ -92,8 +91,14 @@ async function joinAndCreateRoot(run: Run, maker: Replica, old: readonly Replica
   return root;
 }
 
-/** Puts the new root in force, and checks that the new machines know of the leak. */
-export async function activateAfterLeak(run: Run, epoch: number, root: Root): Promise<void> {
+/**
+ * Puts the new root in force, and checks that the new machines know of the leak. Until that root is backed up, a copy of
+ * the earlier policy is kept, which is the way back if it is lost.
+ * @param wasActive true if an earlier run has activated the root, so that the present policy is not the one to keep
+ */
+export async function activateAfterLeak(run: Run, epoch: number, root: Root, wasActive: boolean): Promise<void> {
+  const policy = wasActive ? null : await policyCopy(run.fleet);
+  if (policy !== null) await savePolicyBeforeActivation(run.fleet, policy);
   await noteRemovals(run);
   await changePolicy(run, await replacement(run, epoch, root), () => newMachinesBehind(run));
   // The request for the root was plain HTTP, so somebody could have removed the mention of the leak from it.
@@ -102,6 +107,16 @@ export async function activateAfterLeak(run: Run, epoch: number, root: Root): Pr
       throw refused(
         `${name} does not have the verified root with its leak record. Replace every replica in ${run.fleet.path} by a new one, and repeat this command`,
       );
+}
+
+/** Backs the new root up, checks who has got it, and retires the old machines. */
+export async function leaveOldMachines(run: Run, epoch: number): Promise<void> {
+  const { fleet, say } = run;
+  say(await ensureBackup(run));
+  await savePolicyBeforeActivation(fleet, null);
+  await checkHandovers(run, epoch);
+  await retireOldMachines(run, epoch);
+  await saveLeak(fleet, { ...openLeak(fleet), machines: [] });
 }
 
 /** Comes before the activation, since the policy no longer shows these versions afterwards. */

@@ -14,6 +14,7 @@ import { measurementsInForce } from '../policy/policy.js';
 import { allowance, noLongerAllowed } from '../machines/allowance.js';
 import { deploymentAdvice } from '../machines/host.js';
 import { isInFleetFile, lacksKeys, type NotServing, serves } from '../state/replicas.js';
+import { openLeak } from './open-leak.js';
 import { refused, type Run } from '../run.js';
 
 /**
@@ -21,7 +22,7 @@ import { refused, type Run } from '../run.js';
  * machine cannot take that backup: its handover window opens only for the new admin token, which the thief must not see.
  * @throws PersonMustAct
  */
-export async function demandOldMachine(run: Run, leak: Leak): Promise<void> {
+export async function demandOldMachine(run: Run): Promise<void> {
   const old = await lookAt(run, 'leaving');
   if (old.some(serves)) return;
   demandStandInPossible(run.fleet, 'the new root is not made');
@@ -35,8 +36,8 @@ export async function demandOldMachine(run: Run, leak: Leak): Promise<void> {
   const restorable = lost.filter(({ expectedRoot }) => expectedRoot !== null);
   const target = restorable.find(lacksKeys) ?? restorable[0];
   if (target === undefined) {
-    await describeStandIn(run, leak);
-    return demandOldMachine(run, leak);
+    await describeStandIn(run, openLeak(run.fleet));
+    return demandOldMachine(run);
   }
   await allowOnce(run, target);
   throw askForRestore(run.fleet, target);

@@ -3,17 +3,21 @@ import { stoppedAt } from '../finding.js';
 import type { FleetFile } from '../../shared/fleet-file/fleet-file.js';
 import { HERE, logFolder } from '../../shared/fleet-folder/paths.js';
 import { type Leak, recordsOf, saveUncheckedLeak } from '../../shared/fleet-folder/records.js';
-import type { Run } from '../run.js';
+import { refused, type Run } from '../run.js';
 
 export const AFTER_LEAK = 'dstack fleet rotate --leaked';
 
 /** True while a leaked root is being replaced, which lasts until leak.json names no old machine any more. */
 export const isReplacingRoot = (leak: Leak | null): boolean => leak !== null && leak.machines.length > 0;
 
-/**
- * The command to advise in place of `apply` or `backup`. Both refuse while a leaked root is being replaced, and the
- * steps after the leak then do their work.
- */
+/** For the steps that only a recorded leak leads to. */
+export function openLeak(fleet: FleetFile): Leak {
+  const { leak } = recordsOf(fleet);
+  if (leak === null) throw refused(`the record of the leak has gone from ${fleet.directory}. Put it back`);
+  return leak;
+}
+
+/** The command to advise in place of `apply` or `backup`, whose work the steps after a leak do. */
 export const commandDuring = (leak: Leak | null, usual: string): string => (isReplacingRoot(leak) ? AFTER_LEAK : usual);
 
 /**

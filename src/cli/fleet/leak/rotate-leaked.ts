@@ -1,47 +1,34 @@
 // The steps after the leak of a root. The thief can pose as every KMS under the leaked root, so new machines replace
 // all old ones. leak.json names the old machines until they are retired. docs/design/fleet.md explains the order of
 // these steps.
-import { readPast, versionsBeforeRoot } from '../../policy/past.js';
+import { readPast } from '../../policy/past.js';
 import { ensureBackup } from '../backup/backup.js';
 import { demandWorkingFleet, whatWasNotChecked, wholeFleet, wholeFleetIn } from '../state/demand.js';
 import { about, finding, PersonMustAct, POLICY, stoppedAt } from '../finding.js';
 import { readMachines } from '../folder/machines.js';
-import {
-  addVersionsToLeak,
-  closeLeak,
-  discardTokenKeys,
-  type Leak,
-  recordsOf,
-  saveLeak,
-  savePolicyBeforeActivation,
-} from '../../shared/fleet-folder/records.js';
-import { distrustPendingRoot, newestServed, type Root, trustedRoots } from '../../shared/fleet-folder/roots.js';
+import { closeLeak, discardTokenKeys, type Leak, recordsOf, saveLeak } from '../../shared/fleet-folder/records.js';
+import { distrustPendingRoot, newestServed } from '../../shared/fleet-folder/roots.js';
 import { deploymentsUnder } from '../apps/allow.js';
 import { removalsBeforeRoot } from '../apps/requests.js';
 import { type ChangeRecord, readChanges } from '../folder/changes.js';
 import { judge } from '../judge/judge.js';
 import {
-  askForActivation,
   askForNewestFolder,
   askForNewMachines,
-  askForOtherMachines,
   askToMoveApplications,
   askToRemoveEntries,
   closingWords,
   newRootSummaryLines,
-  reportLostRoot,
   SEAL_NOTHING,
   MOVE_APPLICATIONS,
   UNREAD_POLICY,
 } from './leak-advice.js';
-import { checkHandovers, retireOldMachines } from './leak-logs.js';
-import { activateAfterLeak, makeRoot } from './leak-root.js';
-import { demandOldMachine, demandStandInPossible } from './leak-source.js';
+import { demandStandInPossible } from './leak-source.js';
 import { lookAt } from '../state/look.js';
-import { outdatedMachines } from '../machines/machines.js';
 import { converge } from '../planner/converge.js';
+import { ROOT_RULES } from '../planner/root-rules.js';
 import { RULES } from '../planner/rules.js';
-import { AFTER_LEAK } from './open-leak.js';
+import { AFTER_LEAK, openLeak } from './open-leak.js';
 import { withDetails } from '../state/picture.js';
 import { kmsCommand } from '../policy/by-hand.js';
 import { changePolicy, readPolicy } from '../policy/change-policy.js';
@@ -50,7 +37,6 @@ import {
   allowedComposeHashes,
   allowedVersions,
   demandReadablePart,
-  policyCopy,
   unbarredVersions,
 } from '../policy/store-contents.js';
 import { isInFleetFile, listedNamesByMeasurement, type Replica, serves } from '../state/replicas.js';
@@ -80,7 +66,8 @@ export async function rotateAfterLeak(run: Run, activate: boolean): Promise<read
   if (isRootReplaced && !activate) throw askForNewMachines(fleet, existingMachines, true);
   const oldEntries = fleet.replicas.filter(({ name, isAdopted }) => isAdopted || leak.machines.includes(name));
   if (oldEntries.length > 0) throw askToRemoveEntries(fleet, oldEntries);
-  return finishLeakSteps(run, isRootReplaced ? leak : await replaceRoot(run, leak, activate));
+  if (!isRootReplaced) await converge(run, ROOT_RULES.replaceRoot(leak.rootEpoch, activate));
+  return finishLeakSteps(run, openLeak(fleet));
 }
 
 /**
@@ -209,64 +196,6 @@ async function demandPolicyAt(run: Run, servedEpoch: number): Promise<void> {
 function demandCurrentFolder(oldMachines: readonly Replica[]): void {
   const withUnknownRoot = oldMachines.filter((one) => !serves(one) && one.hasUnknownRoot === true);
   if (withUnknownRoot.length > 0 && !oldMachines.some(serves)) throw askForNewestFolder(withUnknownRoot);
-}
-
-/** Makes the new root, activates it, and retires the old machines. Returns leak.json as it is afterwards. */
-async function replaceRoot(run: Run, leak: Leak, activate: boolean): Promise<Leak> {
-  const { fleet } = run;
-  const { root, isActive } = await prepareRoot(run, leak);
-  if (!isActive && !activate) throw askForActivation(fleet, leak.rootEpoch, root);
-  await activateAndBackUp(run, leak.rootEpoch, root, isActive);
-  await checkHandovers(run, leak.rootEpoch);
-  await retireOldMachines(run, leak.rootEpoch);
-  const withoutOldMachines = { ...(recordsOf(fleet).leak ?? leak), machines: [] };
-  await saveLeak(fleet, withoutOldMachines);
-  return withoutOldMachines;
-}
-
-/** Has the new machines deployed, and the new root made. `isActive` is true if an earlier run has activated it. */
-async function prepareRoot(run: Run, leak: Leak): Promise<{ root: Root; isActive: boolean }> {
-  const { fleet } = run;
-  const { rootEpoch } = leak;
-  const changedKeys = new Set([...outdatedMachines(fleet).values()].flat());
-  if (changedKeys.size > 0) throw askForOtherMachines(fleet, [...changedKeys]);
-  const isMade = trustedRoots(fleet).length > rootEpoch;
-  const isFirstRun = !isMade && !readMachines(fleet).some((one) => isInFleetFile(fleet, one));
-  // Before the new machines are added to the policy, an old machine must show which policy is in force.
-  if (isFirstRun && run.without.length === 0) await demandOldMachine(run, leak);
-  const picture = await converge(run, RULES.newMachines);
-  const isActive = await isActivated(run, rootEpoch);
-  if (isActive && !picture.replicas.some(serves)) throw reportLostRoot(fleet, rootEpoch);
-  // Until the new root exists, every version so far pins the leaked one. A version that is allowed later may pin either.
-  if (!isMade) {
-    const earlier = versionsBeforeRoot(await readPast(fleet.policy), rootEpoch);
-    await addVersionsToLeak(fleet, [...(await allowedComposeHashes(fleet)), ...earlier]);
-  }
-  const activeRoot = isActive ? trustedRoots(fleet)[rootEpoch] : undefined;
-  return { root: activeRoot ?? (await makeRoot(run, picture.replicas, leak)), isActive };
-}
-
-/**
- * True if a replica has been seen to serve this root epoch or a later one, or if the policy has it as its current one.
- */
-async function isActivated(run: Run, epoch: number): Promise<boolean> {
-  if (newestServed(run.fleet) >= epoch) return true;
-  return (await readPolicy(run))?.roots?.current === epoch;
-}
-
-/**
- * Activates the new root, gives it to the other new machines, and backs it up. Until that backup, a copy of the earlier
- * policy is kept, which is the way back if the root is lost.
- * @param isActive true if an earlier run has activated the root, so that the present policy is not the one to keep
- */
-async function activateAndBackUp(run: Run, epoch: number, root: Root, isActive: boolean): Promise<void> {
-  const { fleet, say } = run;
-  const policy = isActive ? null : await policyCopy(fleet);
-  if (policy !== null) await savePolicyBeforeActivation(fleet, policy);
-  await activateAfterLeak(run, epoch, root);
-  await converge(run, RULES.newRoot);
-  say(await ensureBackup(run));
-  await savePolicyBeforeActivation(fleet, null);
 }
 
 /**

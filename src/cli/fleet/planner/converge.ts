@@ -33,9 +33,10 @@ export async function converge(run: Run, rules: readonly Rule[], first?: Sightin
   });
   let seen = first ?? (await sight());
   let situation = await situationOf(run, platform, seen.picture, seen.allowed);
+  let { prepared } = situation;
   const renew = async (next: Sighting): Promise<void> => {
     seen = next;
-    situation = await situationOf(run, platform, seen.picture, seen.allowed);
+    situation = await situationOf(run, platform, seen.picture, seen.allowed, prepared);
   };
   const mayPass = (items: readonly Item[]): boolean => items.some((item) => isHold(item) && item.mayPass === true);
   for (;;) {
@@ -50,10 +51,11 @@ export async function converge(run: Run, rules: readonly Rule[], first?: Sightin
     if (steps.length === 0) return finish(run, seen.picture, items);
     const changes = new Set<string>();
     for (const step of steps) {
-      const { waits, changed, picture = seen.picture } = await take(run, platform, seen.picture, step);
-      outcomes.set(keyOf(step), waits);
-      changes.add(changed);
-      seen = { ...seen, picture };
+      const outcome = await take(run, platform, seen.picture, step, prepared);
+      outcomes.set(keyOf(step), outcome.waits);
+      changes.add(outcome.changed);
+      seen = { ...seen, picture: outcome.picture ?? seen.picture };
+      prepared = outcome.prepared ?? prepared;
     }
     if (changes.has('replicas')) await renew(await sight());
     else if (changes.has('folder')) await renew(seen);
@@ -73,6 +75,6 @@ async function finish(run: Run, picture: Picture, items: readonly Item[]): Promi
   }
   const findings = [...waits, ...(error?.findings ?? [])];
   if (findings.length === 0) return picture;
-  const hasOwnEnding = error !== undefined && hold?.hold !== 'differences' && hold?.hold !== 'needs-holders';
+  const hasOwnEnding = hold !== undefined && !['differences', 'needs-holders', 'waits'].includes(hold.hold);
   throw new PersonMustAct(...findings, ...(hasOwnEnding ? [] : [REPEAT]));
 }

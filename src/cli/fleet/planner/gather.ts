@@ -23,6 +23,7 @@ export async function situationOf(
   platform: Machines,
   picture: Picture,
   allowed: PolicyView | null,
+  prepared: Situation['prepared'] = null,
 ): Promise<Situation> {
   const { fleet, without } = run;
   const { replicas, leaving, machines, retired, roots, leak } = picture;
@@ -35,6 +36,8 @@ export async function situationOf(
   return {
     entries: fleet.replicas.filter(({ name }) => !without.includes(name)),
     hasAdoptedEntry: fleet.replicas.some(({ isAdopted }) => isAdopted),
+    without,
+    changedKeys: [...new Set([...picture.outdated.values()].flat())],
     machines,
     described: replicas.filter(({ isAdopted }) => !isAdopted).map((replica) => describedOf(run, replica)),
     replicas,
@@ -46,6 +49,8 @@ export async function situationOf(
     differences: fileDifferences(picture),
     roots,
     firstSafeEpoch: picture.firstSafeEpoch,
+    newestServed: picture.newestServed,
+    prepared,
     readyWithAllRoots: replicas.filter(serves).filter((one) => one.isReady && holdsRootEpoch(picture, one, newest)),
     hasTwoCopies: copiesOf(picture, current) >= 2,
     canBackUp: fleet.config.backup !== null && administered.some((one) => hasHoldersOfFleetFile(fleet, one)),

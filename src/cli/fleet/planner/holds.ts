@@ -1,21 +1,24 @@
 // Words the planner's reasons for going no further.
 import { newestServed } from '../../shared/fleet-folder/roots.js';
 import { shellWord } from '../../shell-word.js';
-import { about, APPLY, type Finding, finding, PersonMustAct, Stopped } from '../finding.js';
+import { about, APPLY, type Finding, finding, linesOf, PersonMustAct, Stopped } from '../finding.js';
 import { folderOfBackup, lastBackup } from '../folder/backups.js';
+import { movedNotes } from '../judge/applications.js';
 import { judge } from '../judge/judge.js';
 import { outdatedFindings } from '../judge/machines.js';
+import { askForEmptyDisk, askForOtherMachines, askToActivateAfterLeak, reportLostRoot } from '../leak/leak-advice.js';
 import { isReplacingRoot } from '../leak/open-leak.js';
 import { noLongerAllowed } from '../machines/allowance.js';
 import { ADOPT } from '../machines/first-root.js';
 import { noSourceAmong } from '../machines/handover.js';
 import { changedUrlAdvice, measurementsOf } from '../machines/machines.js';
 import { isOnChain } from '../policy/by-hand.js';
+import { askForActivation, reportStranded, risksOf } from '../rotation/rotation-advice.js';
 import { refused, type Run } from '../run.js';
-import { demand, stopFor, WORKING_FLEET_FACTS } from '../state/demand.js';
+import { demand, notWhole, stopFor, WORKING_FLEET_FACTS } from '../state/demand.js';
 import type { Picture } from '../state/picture.js';
 import { lacksKeys, onboardUrl } from '../state/replicas.js';
-import type { Hold } from './situation.js';
+import type { Hold, RootHold } from './situation.js';
 
 /** Returns the error with which the command ends. A PersonMustAct gets the plan's waits too. */
 export async function errorFor(run: Run, picture: Picture, reason: Hold): Promise<Error> {
@@ -40,7 +43,7 @@ export async function errorFor(run: Run, picture: Picture, reason: Hold): Promis
     case 'no-replica':
       return forYou('TOO_FEW_REPLICAS', '', `Add a [[replica]] to ${fleet.path}.`);
     case 'unverified-root': {
-      // Only `apply` adopts a root, and it refuses while a leaked root is being replaced.
+      // No root is adopted while a leaked one is being replaced.
       const orAdopt = isReplacingRoot(picture.leak)
         ? ''
         : `, or name that root's verified certificate in root_ca in ${fleet.path}`;
@@ -76,6 +79,38 @@ export async function errorFor(run: Run, picture: Picture, reason: Hold): Promis
       return tooFewToRetire(picture);
     case 'outdated':
       return askToReplace(run, picture);
+    default:
+      return errorForRoot(run, picture, reason);
+  }
+}
+
+function errorForRoot({ fleet, say }: Run, picture: Picture, reason: RootHold): Error {
+  switch (reason.hold) {
+    case 'waits':
+      return new PersonMustAct();
+    case 'not-whole':
+      return notWhole(picture);
+    case 'not-retired':
+      return new Stopped('REFUSED', reason.findings, 'no keys are rotated while a machine waits to be retired:');
+    case 'follows-leak':
+      return refused(
+        `root epoch ${reason.epoch} follows a leak, and a planned rotation would keep applications on the leaked root. Follow docs/guides/after-a-leak.md instead`,
+      );
+    case 'stranded':
+      return reportStranded(fleet, reason.prepared, reason.activate);
+    case 'not-requested':
+      for (const line of linesOf(movedNotes(reason.prepared.picture))) say(line);
+      return new PersonMustAct(...risksOf(reason.prepared), askForActivation(reason.prepared));
+    case 'changed-settings':
+      return askForOtherMachines(fleet, reason.keys);
+    case 'no-maker':
+      return refused('no replica is left to make the new root. Name fewer with --without');
+    case 'spoiled-disk':
+      return askForEmptyDisk(reason.machine);
+    case 'root-lost':
+      return reportLostRoot(fleet, reason.epoch);
+    case 'not-requested-after-leak':
+      return askToActivateAfterLeak(fleet, reason.epoch, reason.root);
   }
 }
 

@@ -103,7 +103,7 @@ function* rightMachines({ roots, findings }: Situation): Iterable<Item> {
   if (roots.length > 0 && faults.length > 0) yield { hold: 'faults', findings: faults, mayPass: true };
 }
 
-function* closeWindows({ sources }: Situation): Iterable<Item> {
+export function* closeWindows({ sources }: Situation): Iterable<Item> {
   const machines = sources.filter(answersOnAdminPort).filter(({ port }) => port.status.handoverSecondsLeft > 0);
   if (machines.length > 0) yield { step: 'close-windows', machines };
 }
@@ -132,7 +132,7 @@ function* join(situation: Situation, waits: readonly Wait[]): Iterable<Item> {
 }
 
 /** It follows the joins, since a new machine may be meant to replace one that can store no further root. */
-function* fetch(situation: Situation): Iterable<Item> {
+export function* fetch(situation: Situation): Iterable<Item> {
   const sources = reachableSources(situation);
   const machines = lackingRoots(situation.replicas, sources);
   if (machines.length > 0) yield { step: 'fetch', machines, sources };
@@ -144,7 +144,7 @@ const reachableSources = ({ sources, presence }: Situation): Replica[] =>
 
 const showBackup: Rule = ({ isBackupUnknown }) => (isBackupUnknown ? [{ step: 'show-backup' }] : []);
 
-function* usableMachines(
+export function* usableMachines(
   { roots, replicas, findings, differences }: Situation,
   waits: readonly Wait[],
 ): Iterable<Item> {
@@ -211,8 +211,8 @@ function* deleteRetired({ retired, presence }: Situation): Iterable<Item> {
     if (['closed', 'open'].includes(String(presence.get(machine.name)))) yield { step: 'bring', machine, to: 'absent' };
 }
 
-const MACHINES: readonly Rule[] = [verifiedRoot, stillAllowed, prepare, describe, deploy, identify, allow];
-const COPIES: readonly Rule[] = [closeWindows, open, join, fetch];
+export const MACHINES: readonly Rule[] = [verifiedRoot, stillAllowed, prepare, describe, deploy, identify, allow];
+export const COPIES: readonly Rule[] = [closeWindows, open, join, fetch];
 
 /** Each list is the plan of one request. */
 export const RULES = {
@@ -241,9 +241,6 @@ export const RULES = {
       edits.length > 0 ? [{ step: 'change', change: { code: 'ALLOW_VERSIONS', subject: '', edits } }] : [],
   ],
   allow: [verifiedRoot, allowVersions, heldVersions],
-  /** After a leak, the new machines get no key before one of them has made the new root. */
-  newMachines: [...MACHINES, usableMachines],
-  newRoot: COPIES,
   names: [moveNames],
   /** These only look. */
   status: [moveNames, deleteRetired],

@@ -6,6 +6,7 @@ import type { Machine } from '../folder/machines.js';
 import type { Presence } from '../machines/platform.js';
 import type { Change, Edit } from '../policy/change.js';
 import type { PolicyView, Wait } from '../policy/policy.js';
+import type { PreparedRoot } from '../rotation/rotation-advice.js';
 import type { Replica, Serving } from '../state/replicas.js';
 
 /** A machine that the commands have described, and that fleet.toml lists. */
@@ -22,6 +23,9 @@ export interface Situation {
   /** The entries of fleet.toml, apart from those that --without names. */
   readonly entries: readonly ReplicaEntry[];
   readonly hasAdoptedEntry: boolean;
+  readonly without: readonly string[];
+  /** The keys of fleet.toml that have changed since a machine was described. */
+  readonly changedKeys: readonly string[];
   /** Every machine that is not retired. */
   readonly machines: readonly Machine[];
   readonly described: readonly Described[];
@@ -40,6 +44,9 @@ export interface Situation {
   /** The verified roots, by epoch. */
   readonly roots: readonly Root[];
   readonly firstSafeEpoch: number;
+  readonly newestServed: number;
+  /** The next root, once this command has seen it on every replica and in a backup. */
+  readonly prepared: PreparedRoot | null;
   /** The ready replicas that hold every root. */
   readonly readyWithAllRoots: readonly Serving[];
   /** True if the current root is on two replicas, or on one and in the last backup. */
@@ -69,7 +76,33 @@ export type Step =
   | { readonly step: 'fetch'; readonly machines: readonly Replica[]; readonly sources: readonly Replica[] }
   | { readonly step: 'close-windows'; readonly machines: readonly Replica[] }
   | { readonly step: 'check-names' | 'retire'; readonly machines: readonly Machine[] }
-  | { readonly step: 'change'; readonly change: Change };
+  | { readonly step: 'change'; readonly change: Change }
+  | RootStep;
+
+interface NewRoot {
+  readonly epoch: number;
+  readonly root: Root;
+}
+
+export type RootStep =
+  | { readonly step: 'find-old-machine' }
+  | { readonly step: 'register-first-root'; readonly root: Root }
+  | { readonly step: 'create-root' | 'retire-old-machines'; readonly epoch: number }
+  | { readonly step: 'create-root-after-leak'; readonly machine: Replica }
+  | { readonly step: 'await-followers'; readonly prepared: PreparedRoot }
+  | ({ readonly step: 'register-root' | 'activate' } & NewRoot)
+  | ({ readonly step: 'secure-root'; readonly wasHeld: boolean } & NewRoot)
+  | ({ readonly step: 'activate-after-leak'; readonly wasActive: boolean } & NewRoot);
+
+export type RootHold =
+  | { readonly hold: 'waits' | 'not-whole' | 'no-maker' }
+  | { readonly hold: 'not-retired'; readonly findings: readonly Finding[] }
+  | { readonly hold: 'follows-leak' | 'root-lost'; readonly epoch: number }
+  | { readonly hold: 'not-requested'; readonly prepared: PreparedRoot }
+  | { readonly hold: 'stranded'; readonly prepared: PreparedRoot; readonly activate: boolean }
+  | { readonly hold: 'changed-settings'; readonly keys: readonly string[] }
+  | { readonly hold: 'spoiled-disk'; readonly machine: Replica }
+  | ({ readonly hold: 'not-requested-after-leak' } & NewRoot);
 
 /** The planner's reason for going no further. planner/holds.ts has the words. */
 export type Hold = { readonly mayPass?: true } & (
@@ -78,6 +111,7 @@ export type Hold = { readonly mayPass?: true } & (
   | { readonly hold: 'unverified-root'; readonly epoch: number }
   | { readonly hold: 'no-longer-allowed'; readonly machine: Machine }
   | { readonly hold: 'faults' | 'differences'; readonly findings: readonly Finding[] }
+  | RootHold
 );
 
 export type Item = Step | Wait | Hold;

@@ -3,6 +3,8 @@ import { isDeepStrictEqual } from 'node:util';
 import { backUpFromAny, confirmLastBackup } from '../backup/backup.js';
 import { PersonMustAct } from '../finding.js';
 import { recordsOf } from '../../shared/fleet-folder/records.js';
+import { activateAfterLeak, leaveOldMachines, makeRoot } from '../leak/leak-root.js';
+import { demandOldMachine } from '../leak/leak-source.js';
 import { isReplacingRoot } from '../leak/open-leak.js';
 import { adopt } from '../machines/adoption.js';
 import { bootstrap } from '../machines/first-root.js';
@@ -14,11 +16,20 @@ import { demandNoLockout } from '../machines/replacement.js';
 import { retire } from '../machines/retire.js';
 import { proposeChange } from '../policy/change-policy.js';
 import type { Wait } from '../policy/policy.js';
+import {
+  activateRoot,
+  awaitFollowers,
+  makeNextRoot,
+  registerFirstRoot,
+  registerWithStays,
+  secureRoot,
+} from '../rotation/next-root.js';
+import type { PreparedRoot } from '../rotation/rotation-advice.js';
 import type { Run } from '../run.js';
-import { demandWorkingFleet } from '../state/demand.js';
+import { demandWorkingFleet, wholeFleetIn } from '../state/demand.js';
 import type { Picture } from '../state/picture.js';
 import { answersOnAdminPort } from '../state/replicas.js';
-import type { Step } from './situation.js';
+import type { RootStep, Step } from './situation.js';
 
 export interface Outcome {
   readonly waits: readonly Wait[];
@@ -26,6 +37,7 @@ export interface Outcome {
   readonly changed: 'nothing' | 'folder' | 'replicas';
   /** A newer picture, if it has made one. */
   readonly picture?: Picture;
+  readonly prepared?: PreparedRoot;
 }
 
 const outcome = (changed: Outcome['changed'], ...waits: readonly (Wait | null)[]): Outcome => ({
@@ -33,7 +45,13 @@ const outcome = (changed: Outcome['changed'], ...waits: readonly (Wait | null)[]
   waits: waits.filter((wait) => wait !== null),
 });
 
-export async function take(run: Run, platform: Machines, picture: Picture, step: Step): Promise<Outcome> {
+export async function take(
+  run: Run,
+  platform: Machines,
+  picture: Picture,
+  step: Step,
+  prepared: PreparedRoot | null = null,
+): Promise<Outcome> {
   const { fleet } = run;
   switch (step.step) {
     case 'prepare':
@@ -76,6 +94,40 @@ export async function take(run: Run, platform: Machines, picture: Picture, step:
       return outcome('replicas', ...(await retire(run, picture, step.machines).catch(asWaits)));
     case 'confirm':
       return { ...outcome('folder'), picture: await demandWorkingFleet(run) };
+    default:
+      return takeForRoot(run, picture, step, prepared);
+  }
+}
+
+/** Each of these ends the command if it must wait, since no later step could do without it. */
+async function takeForRoot(
+  run: Run,
+  picture: Picture,
+  step: RootStep,
+  prepared: PreparedRoot | null,
+): Promise<Outcome> {
+  switch (step.step) {
+    case 'register-first-root':
+      return registerFirstRoot(run, step.root).then(() => outcome('replicas'));
+    case 'create-root':
+      return makeNextRoot(run, wholeFleetIn(picture), step.epoch).then(() => outcome('replicas'));
+    case 'register-root':
+      return registerWithStays(run, step.epoch, step.root).then(() => outcome('replicas'));
+    case 'secure-root':
+      return { ...outcome('folder'), prepared: await secureRoot(run, step.epoch, step.root, step.wasHeld) };
+    case 'await-followers':
+      return awaitFollowers(run, step.prepared).then(() => outcome('replicas'));
+    // The command's last check follows these two.
+    case 'activate':
+      return activateRoot(run, picture.replicas, step, prepared).then(() => outcome('nothing'));
+    case 'retire-old-machines':
+      return leaveOldMachines(run, step.epoch).then(() => outcome('nothing'));
+    case 'find-old-machine':
+      return demandOldMachine(run).then(() => outcome('nothing'));
+    case 'create-root-after-leak':
+      return makeRoot(run, step.machine).then(() => outcome('replicas'));
+    case 'activate-after-leak':
+      return activateAfterLeak(run, step.epoch, step.root, step.wasActive).then(() => outcome('replicas'));
   }
 }
 

@@ -15,7 +15,9 @@ import { SLOW_CALL_MS } from '../state/main-port.js';
 import type { Picture } from '../state/picture.js';
 import { demandReadablePart, policyOf } from '../policy/store-contents.js';
 import type { Administered } from '../state/replicas.js';
-import { fleetForRotation } from './rotate-root.js';
+import { converge } from '../planner/converge.js';
+import { ROOT_RULES } from '../planner/root-rules.js';
+import { wholeFleetIn } from '../state/demand.js';
 import { refused, type Run } from '../run.js';
 
 /** An application, and how it stood when the command began. */
@@ -43,7 +45,7 @@ export async function demandAppInPolicy({ fleet }: Run, appId: string): Promise<
  * Checks that the fleet is fit for a rotation, and asks each replica for the application's app epoch and leak record.
  */
 export async function lookAtApp(run: Run, appId: string): Promise<App> {
-  const replicas = await fleetForRotation(run);
+  const replicas = wholeFleetIn(await converge(run, ROOT_RULES.beforeRotation));
   const before = await appStatesOf({ run, appId, replicas });
   return { run, appId, replicas, before, current: Math.max(...before.map(({ epoch }) => epoch)) };
 }

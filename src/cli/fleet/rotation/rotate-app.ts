@@ -15,7 +15,7 @@ import { ensureBackup } from '../backup/backup.js';
 import { demandWorkingFleet, everyReplica, whatWasNotChecked } from '../state/demand.js';
 import { stoppedAt } from '../finding.js';
 import { changePolicy } from '../policy/change-policy.js';
-import { EARLIER_KEYS } from './rotate-root.js';
+import { EARLIER_KEYS } from './rotation-advice.js';
 import type { Run } from '../run.js';
 
 const SEAL_AGAIN =

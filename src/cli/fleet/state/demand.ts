@@ -134,13 +134,21 @@ export async function wholeFleet(run: Run): Promise<WholeFleet> {
  * @throws Stopped unless each of them is a machine of its own, which answers on its admin port
  */
 export function wholeFleetIn(picture: Picture): WholeFleet {
-  const findings = judge(picture);
-  const faults = [...about(findings, 'identity', 'reach'), ...findings.filter(({ code }) => code === 'NO_ADMIN_PORT')];
   const [first, ...rest] = picture.replicas.filter(answersOnAdminPort);
-  if (faults.length === 0 && first !== undefined) return [first, ...rest];
+  if (first === undefined || unreachable(judge(picture)).length > 0) throw notWhole(picture);
+  return [first, ...rest];
+}
+
+/** The findings about replicas that are not a machine of their own, which answers on its admin port. */
+export const unreachable = (findings: readonly Finding[]): Finding[] => [
+  ...about(findings, 'identity', 'reach'),
+  ...findings.filter(({ code }) => code === 'NO_ADMIN_PORT'),
+];
+
+export function notWhole(picture: Picture): Stopped {
   const heading =
     'this command needs every replica. Correct the following, or leave a replica out with --without <name>:';
-  throw new Stopped('UNAVAILABLE', faults, heading);
+  return new Stopped('UNAVAILABLE', unreachable(judge(picture)), heading);
 }
 
 interface PolicyComparison {

@@ -324,7 +324,7 @@ function unverifiedRootText(fleet: FleetFile, url: string): string {
   if (hasLostRoots)
     return `${cause}, and this folder has lost roots/. Put a copy back, or see "The workstation is lost" in docs/guides/disaster-recovery.md`;
   const oldFolder = `${cause}. If a colleague has rotated the root, this folder is an old copy: use theirs instead`;
-  // Only `apply` adopts a root, and it refuses while a leaked root is being replaced.
+  // No root is adopted while a leaked one is being replaced.
   if (isReplacingRoot(recordsOf(fleet).leak)) return `${oldFolder}, and begin the steps after the leak again there`;
   return `${oldFolder}. Otherwise, if that root is yours, set root_ca in ${fleet.path} to the path of a copy of its CA certificate that you have verified, and run \`dstack fleet apply\`. See "Adopt a fleet" in docs/guides/run-a-kms.md`;
 }

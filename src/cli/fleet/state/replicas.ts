@@ -102,6 +102,10 @@ export const answersOnAdminPort = (replica: Replica): replica is Administered =>
  * True if the machine is in its setup and waits for its keys, and has shown no other measurement than the expected one.
  */
 export const lacksKeys = (replica: Replica): boolean => !serves(replica) && replica.code === 'WAITING_FOR_KEYS';
+export const stateOfRoot = ({ port }: Administered, epoch: number): string | undefined => port.roots[epoch]?.state;
+/** True if it serves the first root, and its policy does not know that root. */
+export const lacksRegistration = (one: Administered): boolean =>
+  one.rootEpoch === 0 && stateOfRoot(one, 0) === 'unregistered';
 /** The names of these machines, for a message. */
 export const namesOf = (machines: readonly Pick<Machine, 'name'>[]): string =>
   machines.map(({ name }) => name).join(', ');

@@ -1,101 +1,22 @@
 // The planner is pure, so each need of a step is shown by two situations that differ only in that need.
 import { describe, expect, it } from 'vitest';
-import { type Code, finding } from '../../../../src/cli/fleet/finding.js';
-import { keyOf, plan, type Rule } from '../../../../src/cli/fleet/planner/plan.js';
+import { finding } from '../../../../src/cli/fleet/finding.js';
 import { RULES } from '../../../../src/cli/fleet/planner/rules.js';
+import type { Situation } from '../../../../src/cli/fleet/planner/situation.js';
+import type { Replica } from '../../../../src/cli/fleet/state/replicas.js';
+import { held, replica, rootOf } from '../../../support/fleet/pictures.js';
 import {
-  type Described,
-  isHold,
-  isStep,
-  type Situation,
-  type Step,
-} from '../../../../src/cli/fleet/planner/situation.js';
-import type { Edit } from '../../../../src/cli/fleet/policy/change.js';
-import type { PolicyView, Wait } from '../../../../src/cli/fleet/policy/policy.js';
-import { type Replica, serves } from '../../../../src/cli/fleet/state/replicas.js';
-import type { ReplicaEntry } from '../../../../src/cli/shared/fleet-file/entries.js';
-import { held, lost, replica, rootOf } from '../../../support/fleet/pictures.js';
-
-const serving = (name: string): Replica => replica(name, { isAdopted: false, measurement: name });
-const waiting = (name: string, pin: string | null = '00'): Replica => ({ ...lost(name, pin), measurement: name });
-const [A, B] = [serving('a'), serving('b')];
-const entryOf = (name: string): ReplicaEntry => ({ name, url: '', admin: '', isAdopted: false, shape: {} });
-const waitOf = (code: Code, subject = ''): Wait => ({ ...finding(code, subject, ''), who: 'signers' });
-const FACTS = { osImage: null, device: null, firstPlatforms: null };
-const VERSION = { kind: 'allow-version', name: 'web', number: 1 } as Edit;
-
-const policyOf = (measurements: readonly string[], keys = ['00']): PolicyView => ({
-  roots: { current: 0, keys },
-  kmss: measurements.map((measurement) => ({ measurement, isInForce: true })),
-  changes: [],
-  versions: new Map(),
-  hasApplications: false,
-  doubts: [],
-  isComplete: true,
-  canStay: false,
-});
-
-/** @param fresh the names of the machines that the policy has not had yet */
-function situationOf(replicas: readonly Replica[], more: Partial<Situation> = {}, fresh: string[] = []): Situation {
-  const described = replicas.map((one): Described => {
-    const [measurements, wasAllowed] = [one.measurement === null ? [] : [one.measurement], !fresh.includes(one.name)];
-    const isDue = !wasAllowed && measurements.length > 0;
-    const edits: Edit[] = isDue ? [{ kind: 'allow-kms', name: one.name, measurements, ...FACTS }] : [];
-    return { replica: one, measurements, wasAllowed, edits };
-  });
-  return {
-    entries: replicas.map(({ name }) => entryOf(name)),
-    hasAdoptedEntry: false,
-    machines: replicas,
-    described,
-    replicas,
-    sources: replicas,
-    unlisted: [],
-    retired: [],
-    presence: new Map(),
-    findings: [],
-    differences: [],
-    roots: [rootOf(0)],
-    firstSafeEpoch: 0,
-    readyWithAllRoots: replicas.filter(serves),
-    hasTwoCopies: true,
-    canBackUp: true,
-    isBackupUnknown: false,
-    allowed: policyOf(described.flatMap((one) => (one.wasAllowed ? one.measurements : []))),
-    hasOpenChange: false,
-    creations: [],
-    allowances: [],
-    hasHadVersion: false,
-    ...more,
-  };
-}
-
-const CHECKS = ['prepare', 'check-lockouts', 'identify', 'check-names', 'confirm'];
-
-function inWords(step: Step): string {
-  if (step.step === 'change')
-    return step.change.edits.map((edit) => `${edit.kind} ${Reflect.get(edit, 'name') ?? ''}`.trim()).join(', ');
-  const [kind, to, states] = JSON.parse(keyOf(step)) as [string, string, string[][]];
-  return [kind, ...states.map(([name]) => name), to].join(' ').trim();
-}
-
-/**
- * Plans until no step is left, in a situation that no step changes. Returns the steps but for the checks, and the hold.
- * @param waits by the words of a step, the wait with which it ends
- */
-function stepsIn(situation: Situation, waits: Record<string, Wait> = {}, rules: readonly Rule[] = RULES.apply) {
-  const [outcomes, taken] = [new Map<string, Wait[]>(), new Array<string>()];
-  for (;;) {
-    const items = plan(rules, situation, outcomes);
-    const steps = items.filter(isStep);
-    if (steps.length === 0) return [...taken, ...items.filter(isHold).map(({ hold }) => `hold: ${hold}`)];
-    for (const step of steps) {
-      const wait = waits[inWords(step)];
-      outcomes.set(keyOf(step), wait === undefined ? [] : [wait]);
-      if (!CHECKS.includes(step.step)) taken.push(inWords(step));
-    }
-  }
-}
+  A,
+  B,
+  entryOf,
+  policyOf,
+  serving,
+  situationOf,
+  stepsIn,
+  VERSION,
+  waiting,
+  waitOf,
+} from '../../../support/fleet/situations.js';
 
 const NO_ROOT = { roots: [], allowed: policyOf([], []) };
 
@@ -177,10 +98,6 @@ describe('a join', () => {
   it('moves no key while an address leads to a wrong machine', () => {
     const findings = [finding('OTHER_MACHINE', 'a', '')];
     expect(stepsIn(situationOf([A, waiting('b')], { findings }))).toEqual(['hold: faults']);
-  });
-
-  it('is not planned under a leaked root', () => {
-    expect(stepsIn(situationOf([waiting('c')], { sources: [A] }), {}, RULES.newMachines)).toEqual([]);
   });
 });
 

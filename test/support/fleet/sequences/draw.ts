@@ -1,14 +1,12 @@
 // Draws the sequence of a seed. It depends on no other seed, so a long run can be split and resumed.
-import { createHash } from 'node:crypto';
+import { drawFrom } from '../draws.js';
 import type { Sequence } from './stage.js';
 import type { Step } from './steps.js';
 
 export const [MINUTE, DAY] = [60, 86_400];
 
 export function sequenceOf(seed: number): Sequence {
-  let draws = 0;
-  const pick = <const T>(...choices: readonly T[]): T =>
-    choices[createHash('sha256').update(`${seed} ${draws++}`).digest().readUInt32BE() % choices.length] as T;
+  const pick = drawFrom(seed);
   const isTeam = seed % 4 === 2;
   const kind = {
     origin: pick('described', 'described', 'adopted'),
