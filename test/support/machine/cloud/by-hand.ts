@@ -2,7 +2,7 @@
 import { Cloud } from './cloud.js';
 
 const [home] = process.argv.slice(2);
-const cloud = await Cloud.start({ home });
+const cloud = await Cloud.start({ home, delaySeconds: 0 });
 const variables = Object.entries(cloud.variables).map(([name, value]) => `${name}=${value}`);
 await cloud.laptop.run(`printf '%s\\n' ${variables.join(' ')} >/etc/environment`, 'root');
 console.log(`ready: ${home} is the laptop's home, and \`simulate --help\` lists the events. Its commands have:`);
