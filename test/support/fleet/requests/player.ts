@@ -59,7 +59,9 @@ export class Player {
     if (lines > 0) trace.push(`$ ${command}, killed`, (await operator.start(command, () => --lines === 0)).text);
     const result = await operator.start(command);
     trace.push(`$ ${command} -> ${result.status}`, result.text);
-    return result;
+    // A request that the signers have cancelled must name that change.
+    const again = command === 'apply' ? undefined : /--again \d+/.exec(result.text)?.[0];
+    return again === undefined || command.endsWith(again) ? result : this.#request(`${command} ${again}`);
   }
 
   /** The Safe refuses a file that was sent before, or whose operation is cancelled. */
