@@ -149,7 +149,7 @@ const PARTS: Readonly<Record<string, readonly Row[]>> = {
     },
     {
       codes: ['APPLICATIONS_ON_LEAKED_ROOT'],
-      text: 'An application stays on a leaked root. Or a contract has an application that `fleet.toml` does not name, which stops the activation after a leak. Name it, or give `--without <application id>`.',
+      text: 'An application stays on a leaked root, or a named one has not been deployed since the leak. Or a contract has an application that `fleet.toml` does not name, which stops the activation after a leak. Name it, or give `--without <application id>`.',
     },
     {
       codes: ['VERSION_FROM_BEFORE_LEAK'],

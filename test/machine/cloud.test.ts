@@ -202,8 +202,9 @@ async function rotate(): Promise<void> {
     await fleet('allow web', /rotate --activate/);
     await run('cp -r issuer/tokens.example.com ~/published');
     // A leak has revoked the enclave.
-    if (invariants.stolen === null) await fleet('rotate --activate', /signer could not boot/);
-    return fleet(`rotate --activate --without ${await run('jq -r .apps.signer.id apps.json')}`);
+    if (invariants.stolen === null)
+      await fleet('rotate --activate', /signer would go on with the keys of the earlier root/);
+    return fleet('rotate --activate --without signer');
   });
   version = await operator.deploy(printed);
   const { guest } = cloud.google.instance('web');
@@ -212,6 +213,7 @@ async function rotate(): Promise<void> {
   const rotated = String((await getKey())['key']);
   expect(rotated).not.toBe(key);
   [key, rootEpoch] = [rotated, rootEpoch + 1];
+  expect(await run(`ls -d backups/*-root-${rootEpoch} | wc -l`), 'before and after the activation').toBe('2');
 }
 
 async function leak(): Promise<void> {
@@ -230,6 +232,8 @@ async function leak(): Promise<void> {
     expect(await thief.askAsKms(kms)).toMatchObject(REFUSED);
   }
   expect(await cloud.keyOf('signer')).toEqual(REFUSED);
+  const { text } = await operator.people.once('dstack fleet status');
+  expect(text).toMatch(/^ +gcloud compute instances delete \S+ \S+ \S+$/m);
   version = await operator.deploy(printed);
   const after = await cloud.google.instance('web').getKey('my-api-key');
   expect({ key: after }).toEqual(A_KEY);

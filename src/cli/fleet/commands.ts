@@ -15,6 +15,7 @@ import { pinProviders, withProjectNumber } from './complete-file.js';
 import { backUp } from './backup/backup.js';
 import { about, type Finding, finding, linesOf, PersonMustAct, POLICY, REPEAT, Stopped } from './finding.js';
 import { type FleetFile, readFleetFile } from '../shared/fleet-file/fleet-file.js';
+import { readApps } from './folder/apps.js';
 import { readMachines } from './folder/machines.js';
 import { rewriteFleetFile } from '../shared/fleet-folder/named-files.js';
 import { lockFile } from '../shared/fleet-folder/paths.js';
@@ -130,10 +131,12 @@ function unlessLeakIsOpen(procedure: Procedure): Procedure {
 }
 
 /** Reads fleet.toml, and sorts the values of --without into names of replicas, measurements of other KMSs, application ids and the policy. */
-function runOf({ file, without: withoutValues, again = [] }: FleetOptions, say: Run['say']): Run {
+function runOf({ file, without: given, again = [] }: FleetOptions, say: Run['say']): Run {
   const isMeasurement = (text: string): boolean => /^[0-9a-f]{64}$/.test(text);
   const fleet = readFleetFile(file);
   const names = new Set([...fleet.replicas, ...readMachines(fleet)].map(({ name }) => name));
+  const idOf = (text: string): string => (names.has(text) ? text : (readApps(fleet).get(text)?.id ?? text));
+  const withoutValues = given.map(idOf);
   const isAppId = (text: string): boolean => /^[0-9a-f]{40}$/.test(text) && !names.has(text);
   const isPolicy = (text: string): boolean => text === POLICY && !names.has(text);
   const without = withoutValues.filter((text) => !isMeasurement(text) && !isAppId(text) && !isPolicy(text));

@@ -85,7 +85,7 @@ function subcommand(name: 'status' | 'apply' | 'allow' | 'revoke' | 'backup' | '
     .option('-f, --file <file>', 'the description of the fleet', 'fleet.toml')
     .option(
       '--without <name>',
-      'go on without a replica that is down or lost. With a measurement in place of a name, go on although the policy allows that KMS, which is not of this fleet. With an application id, go on although new replicas refuse a platform of it, or although its versions outlast a leak. With `policy`, go on although the command cannot check the policy, since you do that; may be repeated',
+      "go on without a replica that is down or lost. With a measurement in place of a name, go on although the policy allows that KMS, which is not of this fleet. With an application's name or id, go on although new replicas refuse a platform of it, or although its versions outlast a leak. With `policy`, go on although the command cannot check the policy, since you do that; may be repeated",
       several,
       [],
     )

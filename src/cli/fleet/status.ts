@@ -4,7 +4,7 @@ import type { CommandResult } from '../command-result.js';
 import { table } from '../table.js';
 import { WORKING_FLEET_FACTS, writeServedRootCa } from './state/demand.js';
 import { about, factOf, type Finding, finding, linesOf, sentencesOf } from './finding.js';
-import { appFindings, type VersionRow, versionRows } from './apps/report.js';
+import { appFindings, undeployedFindings, type VersionRow, versionRows } from './apps/report.js';
 import { platformFindings } from './planner/look-ahead.js';
 import { judge } from './judge/judge.js';
 import { isFolderBehindPolicy } from './judge/policy.js';
@@ -28,6 +28,7 @@ export async function status(run: Run): Promise<CommandResult> {
     ...(await logGaps(run.fleet)),
     ...ofChain,
     ...appFindings(run, view, picture.firstSafeEpoch),
+    ...undeployedFindings(run, view, picture),
     ...(await platformFindings(run, picture, view)),
   ];
   if (isFleetWorking(findings)) await writeServedRootCa(picture);

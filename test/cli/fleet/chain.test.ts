@@ -80,10 +80,13 @@ it('sets up two replicas', async () => {
   await expect.poll(() => operator.key(operator.portOf('b')), { timeout: 10_000 }).toMatch(/^[0-9a-f]{64}$/);
 });
 
-it('activates no root beside a KMS that the folder does not know', async () => {
-  expect(await sign('rotate')).toContain('Change 3: register root epoch 1 and carry');
+it('creates and activates no root beside a KMS that the folder does not know', async () => {
   const other = 'ee'.repeat(32);
   await edit('addKmsAggregatedMr', 0n, other);
+  const refusal = await operator.run('rotate', 1);
+  expect(refusal).toMatch(/this folder may be an old copy.*e{64}/s);
+  expect(refusal).not.toContain('create root epoch');
+  expect(await sign(`rotate --without ${other}`)).toContain('Change 3: register root epoch 1 and carry');
   expect(await finish('rotate --activate', 1)).toMatch(
     /nothing was activated.*dstack chain revoke --mr-aggregated e{64}/s,
   );

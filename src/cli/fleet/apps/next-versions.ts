@@ -1,4 +1,4 @@
-// Where an application cannot stay on its root, it boots after an activation only with a version that pins the new one.
+// Where an application cannot stay on its root, it follows an activation only with a version that pins the new one.
 import { finding, PersonMustAct } from '../finding.js';
 import { readApps, type Version } from '../folder/apps.js';
 import { readPolicy } from '../policy/change-policy.js';
@@ -16,8 +16,11 @@ export async function demandNextVersions(run: Run, epoch: number): Promise<void>
   const findings = lacking
     .filter(([, { id }]) => view.versions.get(id)?.length)
     .map(([name, { id }]) => {
+      // An enclave's agent asks for the root of its pin, which an open epoch still serves.
+      const isEnclave = fleet.apps.some((one) => one.name === name && one.kind === 'enclave');
+      const effect = isEnclave ? 'would go on with the keys of the earlier root' : 'could not boot';
       const command = `dstack fleet allow ${name}`;
-      const text = `Waiting for you: ${name} could not boot after the activation, since no version of it pins root epoch ${epoch}. Run \`${command}\`, or add --without ${id}.`;
+      const text = `Waiting for you: ${name} ${effect} after the activation, since no version of it pins root epoch ${epoch}. Run \`${command}\`, or add --without ${name}.`;
       return finding('APPLICATIONS_STRANDED', id, text, command);
     });
   if (findings.length > 0) throw new PersonMustAct(...findings);

@@ -4,6 +4,7 @@ import { namesAppsOnChain } from '../policy/by-hand.js';
 import { readApps, type Version } from '../folder/apps.js';
 import type { PolicyView } from '../policy/policy.js';
 import type { Run } from '../run.js';
+import type { Picture } from '../state/picture.js';
 import { allowancesDue, creationsDue, revocationsDue } from './requests.js';
 import { inWords } from '../policy/change.js';
 
@@ -71,4 +72,20 @@ export function* appFindings(run: Run, view: PolicyView | null, firstSafeEpoch: 
         command,
       );
   }
+}
+
+/** Reports each application that has a version for the root after a leak, and whose last keys are still leaked ones. */
+export function* undeployedFindings(run: Run, view: PolicyView | null, picture: Picture): Iterable<Finding> {
+  const { firstSafeEpoch, details } = picture;
+  const callers = Map.groupBy(details?.applications?.history.callers ?? [], ({ appId }) => appId);
+  const safe = versionRows(run, view).filter(
+    ({ state, rootEpoch }) => state === 'allowed' && rootEpoch !== null && rootEpoch >= firstSafeEpoch,
+  );
+  for (const { name, number, appId } of new Map(safe.map((row) => [row.name, row])).values())
+    if (callers.get(appId)?.every(({ rootEpoch }) => rootEpoch < firstSafeEpoch))
+      yield finding(
+        'APPLICATIONS_ON_LEAKED_ROOT',
+        name,
+        `${name} has got only keys of a leaked root, and a running instance still has them. Deploy ${name}@${number}, as \`dstack fleet allow ${name}\` says. If it is to run no more, stop it, and run \`dstack fleet revoke ${name}\``,
+      );
 }

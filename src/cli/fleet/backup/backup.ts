@@ -97,12 +97,15 @@ async function saveLogs(run: Run, picture: Picture): Promise<Finding[]> {
   return faults;
 }
 
-/** Makes a backup unless the last one is up to date. Every change of an epoch calls it. Returns a sentence for the operator. */
-export async function ensureBackup(run: Run): Promise<string> {
+/**
+ * Makes a backup unless the last one is up to date. Every change of an epoch calls it. Returns a sentence for the operator.
+ * @param hasSameEpochs true if no epoch has changed since the newest root's first backup, which only a store would show
+ */
+export async function ensureBackup(run: Run, hasSameEpochs = false): Promise<string> {
   const { config, path } = run.fleet;
   if (config.backup === null) return `No backup was made, since ${path} names no holders.`;
   const picture = await observe(run);
-  if (isLastBackupUpToDate(picture))
+  if (isLastBackupUpToDate(picture, hasSameEpochs))
     return `Every holder needs a copy of the newest folder in ${backupsFolder(run.fleet)}.`;
   return (await saveRoots(run, picture)).advice;
 }
@@ -119,13 +122,13 @@ export async function backUpFromAny(run: Run, { fleet, replicas }: Picture): Pro
  * True if a replica has been shown a backup of the newest root, and the last backup in backups/ has that root, the
  * files of every machine and the present policy.
  */
-function isLastBackupUpToDate(picture: Picture): boolean {
+function isLastBackupUpToDate(picture: Picture, hasSameEpochs: boolean): boolean {
   const replicas = wholeFleetIn(picture);
   return (
     isNewestRootBackedUp(replicas) &&
     isNewestRootBackedUp(replicas, picture.rootsInLastBackup ?? []) &&
     picture.machines.every(({ name }) => picture.machinesInLastBackup?.includes(name)) &&
-    sinceLastBackup(picture.fleet, picture.store?.parts) === 'nothing'
+    (picture.fleet.policy === null ? hasSameEpochs : sinceLastBackup(picture.fleet, picture.store?.parts) === 'nothing')
   );
 }
 

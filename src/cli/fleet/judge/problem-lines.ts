@@ -1,5 +1,5 @@
 // Prints the problems of `dstack fleet status`, so that each cause has one line that begins with "PROBLEM".
-import { type Code, type Finding, linesOf, sentencesOf } from '../finding.js';
+import { type Code, type Finding, linesOf } from '../finding.js';
 import { editLines, isLostRevocation, type LostEdit, lostEdits, replaceFileCommand } from '../policy/lost-edits.js';
 import type { Picture } from '../state/picture.js';
 
@@ -22,7 +22,7 @@ export function problemLines(picture: Picture, problems: readonly Finding[]): st
     );
     const [fault, ...steps] = linesOf([loss]);
     return [
-      ...others.map(lineOf),
+      ...others.flatMap(linesOfGroup),
       `PROBLEM: ${fault}`,
       ...steps.map((line) => (line.startsWith(' ') ? line : `  ${line}`)),
     ];
@@ -31,14 +31,14 @@ export function problemLines(picture: Picture, problems: readonly Finding[]): st
   const edits = lostEdits(picture, problems);
   const isOldCopy = cause !== undefined || (problems.some(isLostRevocation) && edits.length > 1);
   const repair = isOldCopy ? repairLines(picture, edits) : [];
-  if (repair.length === 0) return groupsOf(picture, problems).map(lineOf);
+  if (repair.length === 0) return groupsOf(picture, problems).flatMap(linesOfGroup);
 
   const others = groupsOf(
     picture,
     problems.filter((one) => !isLostRevocation(one)),
   );
-  if (cause === undefined) return [...others.map(lineOf), OLD_COPY_PROBLEM, ...repair];
-  return others.flatMap((group) => [lineOf(group), ...(group.includes(cause) ? repair : [])]);
+  if (cause === undefined) return [...others.flatMap(linesOfGroup), OLD_COPY_PROBLEM, ...repair];
+  return others.flatMap((group) => [...linesOfGroup(group), ...(group.includes(cause) ? repair : [])]);
 }
 
 /** Replicas share a group if their problems differ only in their own name and url, and these stand at the start. */
@@ -51,10 +51,12 @@ function groupsOf({ replicas }: Picture, problems: readonly Finding[]): Finding[
   return [...Map.groupBy(problems, withoutReplica).values()];
 }
 
-function lineOf([first, ...others]: readonly Finding[]): string {
-  const sentences = first === undefined ? '' : sentencesOf(first);
+/** The indented commands at the end of a finding keep their own lines, so that they can be copied. */
+function linesOfGroup([first, ...others]: readonly Finding[]): string[] {
+  const lines = first === undefined ? [] : linesOf([first]);
+  const at = lines.findLastIndex((line) => !line.startsWith(' ')) + 1;
   const alsoOn = others.length === 0 ? '' : ` (The same holds for ${others.map(({ subject }) => subject).join(', ')}.)`;
-  return `PROBLEM: ${sentences}${alsoOn}`;
+  return [`PROBLEM: ${lines.slice(0, at).join(' ')}${alsoOn}`, ...lines.slice(at)];
 }
 
 /** A backup has every edit up to its time, while this folder knows of only some. So a newer backup comes first. */

@@ -112,7 +112,7 @@ export async function activateAfterLeak(run: Run, epoch: number, root: Root, was
 /** Backs the new root up, checks who has got it, and retires the old machines. */
 export async function leaveOldMachines(run: Run, epoch: number): Promise<void> {
   const { fleet, say } = run;
-  say(await ensureBackup(run));
+  say(await ensureBackup(run, true));
   await savePolicyBeforeActivation(fleet, null);
   await checkHandovers(run, epoch);
   await retireOldMachines(run, epoch);

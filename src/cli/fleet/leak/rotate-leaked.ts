@@ -156,7 +156,7 @@ async function recordLeak(run: Run): Promise<Leak> {
   say(SEAL_NOTHING);
   if (fleet.config.backup !== null)
     say(
-      `The holders in ${fleet.path} can open the new root's backup. If a holder's key may have leaked, replace it there before you deploy, and repeat this command.`,
+      `The holders in ${fleet.path} can open the new root's backup. If a holder's key may have leaked, replace it there now, give the new replicas other names once more, and repeat this command.`,
     );
   await distrustPendingRoot(fleet);
   await discardTokens(fleet, leakedEpoch + 1);
@@ -221,7 +221,7 @@ async function finishLeakSteps(run: Run, { rootEpoch, versions, removed = [] }: 
       { stillAllowed, unbarred },
       onLeakedRoot,
     );
-  const backupAdvice = await ensureBackup(run);
+  const backupAdvice = await ensureBackup(run, true);
   demandOwnRevocations(run, [...summary, backupAdvice, MOVE_APPLICATIONS]);
   await converge(run, RULES.names);
   await closeLeak(fleet, versions);

@@ -33,6 +33,7 @@ export async function situationOf(
   const administered = replicas.filter(answersOnAdminPort);
   const newest = requiredRootEpoch(picture);
   const current = allowed?.roots?.current ?? Math.max(0, picture.newestServed);
+  const sources = isReplacingRoot(leak) ? replicas : [...replicas, ...leaving];
   return {
     entries: fleet.replicas.filter(({ name }) => !without.includes(name)),
     hasAdoptedEntry: fleet.replicas.some(({ isAdopted }) => isAdopted),
@@ -41,7 +42,7 @@ export async function situationOf(
     machines,
     described: replicas.filter(({ isAdopted }) => !isAdopted).map((replica) => describedOf(run, replica)),
     replicas,
-    sources: isReplacingRoot(leak) ? replicas : [...replicas, ...leaving],
+    sources,
     unlisted: machines.filter((one) => !isInFleetFile(fleet, one)),
     retired,
     presence: new Map(presence),
@@ -52,7 +53,7 @@ export async function situationOf(
     newestServed: picture.newestServed,
     prepared,
     readyWithAllRoots: replicas.filter(serves).filter((one) => one.isReady && holdsRootEpoch(picture, one, newest)),
-    hasTwoCopies: copiesOf(picture, current) >= 2,
+    hasTwoCopies: copiesOf(picture, sources, current) >= 2,
     canBackUp: fleet.config.backup !== null && administered.some((one) => hasHoldersOfFleetFile(fleet, one)),
     isBackupUnknown:
       lastBackup(fleet) !== null && administered.some(({ port }) => port.status.backedUpHash.length === 0),
@@ -77,8 +78,8 @@ function describedOf({ fleet }: Run, replica: Replica): Described {
 }
 
 /** Counts the replicas that hold the root of this epoch, and the last backup if it has that root. */
-function copiesOf(picture: Picture, epoch: number): number {
-  const holding = picture.replicas.filter(serves).filter((one) => holdsRootEpoch(picture, one, epoch));
+function copiesOf(picture: Picture, replicas: readonly Replica[], epoch: number): number {
+  const holding = replicas.filter(serves).filter((one) => holdsRootEpoch(picture, one, epoch));
   const isBackedUp = holding.some(({ port }) =>
     picture.rootsInLastBackup?.includes(String(port?.roots[epoch]?.chainHash)),
   );

@@ -1,7 +1,7 @@
 // Takes one step of a plan.
 import { isDeepStrictEqual } from 'node:util';
 import { backUpFromAny, confirmLastBackup } from '../backup/backup.js';
-import { PersonMustAct } from '../finding.js';
+import { PersonMustAct, REPEAT } from '../finding.js';
 import { recordsOf } from '../../shared/fleet-folder/records.js';
 import { activateAfterLeak, leaveOldMachines, makeRoot } from '../leak/leak-root.js';
 import { demandOldMachine } from '../leak/leak-source.js';
@@ -15,6 +15,7 @@ import type { Machines } from '../machines/platform.js';
 import { demandNoLockout } from '../machines/replacement.js';
 import { retire } from '../machines/retire.js';
 import { proposeChange } from '../policy/change-policy.js';
+import { demandNewestFolder } from '../policy/old-folder.js';
 import type { Wait } from '../policy/policy.js';
 import {
   activateRoot,
@@ -88,8 +89,12 @@ export async function take(
     case 'back-up':
       run.say(await backUpFromAny(run, picture));
       return outcome('replicas');
-    case 'check-names':
-      return outcome('nothing', await platform.namesToMove(step.machines));
+    case 'check-names': {
+      const wait = await platform.namesToMove(step.machines);
+      // An old copy would send the applications back to machines that are leaving.
+      if (wait !== null) await demandNewestFolder(run, picture.replicas);
+      return outcome('nothing', wait);
+    }
     case 'retire':
       return outcome('replicas', ...(await retire(run, picture, step.machines).catch(asWaits)));
     case 'confirm':
@@ -133,5 +138,5 @@ async function takeForRoot(
 
 function asWaits(error: unknown): Wait[] {
   if (!(error instanceof PersonMustAct)) throw error;
-  return error.findings.map((found) => ({ who: 'you', ...found }));
+  return error.findings.filter((found) => found !== REPEAT).map((found) => ({ who: 'you', ...found }));
 }

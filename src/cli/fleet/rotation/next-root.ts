@@ -13,6 +13,7 @@ import { measurementsOf } from '../machines/machines.js';
 import { listsOf } from '../policy/chain-lists.js';
 import { changePolicy, readPolicy } from '../policy/change-policy.js';
 import { activation, type Edit, registration } from '../policy/change.js';
+import { demandNewestFolder } from '../policy/old-folder.js';
 import { measurementsInForce } from '../policy/policy.js';
 import { policyOf } from '../policy/store-contents.js';
 import { refused, type Run } from '../run.js';
@@ -51,6 +52,7 @@ export async function makeNextRoot(run: Run, replicas: readonly Administered[], 
       'no new root was made, since this command knows no KMS measurement with which to verify one. The measurements of adopted replicas are known only from a policy file.',
       `Add a [[replica]] that is not adopted to ${fleet.path}.`,
     ]);
+  if (existing === undefined) await demandNewestFolder(run, replicas);
   const root = existing ?? (await createRoot(run, replicas, epoch));
   if (root === undefined)
     throw refused(
@@ -116,7 +118,7 @@ export async function registerWithStays(run: Run, epoch: number, root: Root): Pr
 export async function secureRoot(run: Run, epoch: number, root: Root, wasHeld: boolean): Promise<PreparedRoot> {
   const picture = await withDetails(await demandWorkingFleet(run));
   const heldSince = await noteHeld(run.fleet, root, wholeFleetIn(picture), wasHeld);
-  const backupAdvice = await ensureBackup(run);
+  const backupAdvice = await ensureBackup(run, true);
   const tokenKeys = await writeTokenKeys(run, wholeFleetIn(picture)[0]);
   const stranded = judge(picture).filter(
     ({ code }) => code === 'APPLICATIONS_STRANDED' || code === 'APPLICATIONS_UNKNOWN',

@@ -1,4 +1,5 @@
 // The versions of applications when a leaked root is replaced under a Safe and a timelock.
+import { globSync } from 'node:fs';
 import { expect, it, vi } from 'vitest';
 import { startFleetOnChain } from '../../../support/fleet/fleet-on-chain.js';
 import { APP } from '../../../support/fleet/operator.js';
@@ -40,6 +41,8 @@ it('revokes the earlier versions, and allows the new one, in the change that act
     expect(text).toContain(`That is ${name}`);
   await passTimelock(ACTIVATE, 5);
   expect(await fleet.finish(ACTIVATE)).toContain('Deploy web@2');
+  expect(await operator.run('status', 1)).toMatch(/^PROBLEM: web has got only keys of a leaked root.*Deploy web@2/m);
+  expect(globSync('backups/*-root-1', { cwd: practice.directory })).toHaveLength(1);
   for (const replica of ['c', 'd']) {
     expect(stolen).not.toContain(await workloads.expectKey('web@2', replica));
     for (const version of ['web@1', APP]) await workloads.expectRefusal(version, replica);

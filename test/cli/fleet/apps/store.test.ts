@@ -84,3 +84,11 @@ it('allows a version that pins a pending root with the activation of that root',
   expect(await operator.run('rotate --activate')).toContain('Deploy web@3');
   expect(await workloads.expectKey('web@3', 'b')).not.toBe(firstKey);
 });
+
+it('allows a version while the replicas that have the root are being replaced', async () => {
+  practice.removeReplicas('a', 'b');
+  practice.addReplicas('c', 'd');
+  workloads.release('web', 4);
+  expect(await operator.run('allow web')).toContain('Allowed web@4.');
+  await workloads.expectKey('web@4', 'a');
+});
