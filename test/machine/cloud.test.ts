@@ -191,7 +191,11 @@ async function changeFirmware(): Promise<void> {
   const command = `apply --without ${locked.join(' --without ')}`;
   await operator.within(1, () => fleet(command, /Change \d+: remove/));
   expect(await cloud.keyOf('web')).toEqual({ key });
-  await operator.within(1, () => fleet(command));
+  await operator.within(1, () => fleet(command, /delete the retired machine/));
+  expect((await operator.people.once('dstack fleet status')).text).toMatch(
+    /^ +gcloud compute instances delete \S+ \S+ \S+$/m,
+  );
+  await operator.within(0, () => fleet(command));
   expect(await machines()).toEqual([...operator.replicas, 'web']);
 }
 
@@ -200,12 +204,13 @@ async function rotate(): Promise<void> {
   const printed = await operator.within(2, async () => {
     await fleet('rotate', /rotate --activate/);
     await fleet('allow web', /rotate --activate/);
-    await run('cp -r issuer/tokens.example.com ~/published');
+    await run('mkdir -p ~/published && cp -r issuer/tokens.example.com/. ~/published');
     // A leak has revoked the enclave.
     if (invariants.stolen === null)
       await fleet('rotate --activate', /signer would go on with the keys of the earlier root/);
-    return fleet('rotate --activate --without signer');
+    return fleet('rotate --activate --without signer', undefined, 'apply --without signer');
   });
+  expect((await operator.people.once('dstack fleet status')).text).toContain('web has got no keys of the current root');
   version = await operator.deploy(printed);
   const { guest } = cloud.google.instance('web');
   const getKey = (epochs = {}) => callAgent(guest, SERVICE_SOCKET, 'GetKey', { path: 'my-api-key', ...epochs });
@@ -221,9 +226,16 @@ async function leak(): Promise<void> {
   const thief = await Thief.steal(operator, operator.replicas[1], version);
   invariants.stolen = { thief, key: (await thief.askAsWorkload(operator.replicas[1]))['k256_key'] };
   expect(invariants.stolen.key).toBeDefined();
+  const status = async (): Promise<string> => (await operator.people.once('dstack fleet status')).text;
+  const publish = (folder: string) => operator.run(`mkdir -p ~/published && cp -r ${folder}/. ~/published`);
+  await operator.run(
+    `dstack kms issuer --kms-url https://kms-a.example.com:12001 --root-ca kms-ca.pem --output leaked`,
+  );
+  await publish('leaked');
   operator.replaceReplicas();
   const printed = await operator.within(2, async () => {
     await fleet('rotate --leaked', /rotate --leaked --activate/, 'apply');
+    expect(await status()).not.toMatch(/point kms-a|firewall/);
     await fleet('allow web', /rotate --leaked --activate/);
     return fleet('rotate --leaked --activate', undefined, 'apply');
   });
@@ -232,8 +244,9 @@ async function leak(): Promise<void> {
     expect(await thief.askAsKms(kms)).toMatchObject(REFUSED);
   }
   expect(await cloud.keyOf('signer')).toEqual(REFUSED);
-  const { text } = await operator.people.once('dstack fleet status');
-  expect(text).toMatch(/^ +gcloud compute instances delete \S+ \S+ \S+$/m);
+  expect(await status()).toMatch(/web has got only keys of a leaked root.*still publishes a token key/s);
+  await publish('issuer/tokens.example.com');
+  expect(await status()).not.toContain('still publishes');
   version = await operator.deploy(printed);
   const after = await cloud.google.instance('web').getKey('my-api-key');
   expect({ key: after }).toEqual(A_KEY);

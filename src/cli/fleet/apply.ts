@@ -3,7 +3,7 @@ import { kmsUrlsOf } from '../shared/fleet-file/cloud-file.js';
 import { recordsOf } from '../shared/fleet-folder/records.js';
 import { newestServed, trustedRoots } from '../shared/fleet-folder/roots.js';
 import { continueRevocations } from './apps/revoke.js';
-import { about, finding, PersonMustAct } from './finding.js';
+import { about, type Code, finding, PersonMustAct, REPEAT } from './finding.js';
 import { readMachines } from './folder/machines.js';
 import { judge } from './judge/judge.js';
 import { pinFindings } from './judge/pins.js';
@@ -16,6 +16,9 @@ import { continueReplacement, openRootRequest } from './root-requests.js';
 import { type Run, warn } from './run.js';
 import { whatWasNotChecked } from './state/demand.js';
 import { adoptRoots } from './state/trusted-roots.js';
+
+/** A request for a root waits for none of these. */
+const SIDE_ISSUES: readonly Code[] = ['NOT_DELETED', 'ALLOW_VERSIONS', 'NOTE'];
 
 /** Makes the fleet match fleet.toml, and continues every open request. Returns the closing sentences. */
 export async function apply(run: Run): Promise<readonly string[]> {
@@ -34,8 +37,19 @@ export async function apply(run: Run): Promise<readonly string[]> {
   warnOfChangedPins(run);
   await adoptRoots(run);
   await updateAdminAddresses(fleet);
-  const picture = await converge(run, RULES.apply);
-  for (const line of (await request?.()) ?? []) run.say(line);
+  const continueRequest = async (): Promise<void> => {
+    for (const line of (await request?.()) ?? []) run.say(line);
+  };
+  const picture = await converge(run, RULES.apply).catch(async (error: unknown) => {
+    if (!(error instanceof PersonMustAct) || !error.findings.every(({ code }) => SIDE_ISSUES.includes(code)))
+      throw error;
+    const others = error.findings.filter((one) => one !== REPEAT);
+    await continueRequest().catch((later: unknown) => {
+      throw later instanceof PersonMustAct ? new PersonMustAct(...others, ...later.findings) : later;
+    });
+    throw error;
+  });
+  await continueRequest();
   if (revocation !== null) throw new PersonMustAct(revocation);
   const urls = fleet.gcp === null ? picture.replicas.map(({ url }) => url) : kmsUrlsOf(fleet);
   return [

@@ -12,6 +12,7 @@ import { withoutEffects } from './judge/effects.js';
 import { unrecordedLeakWarning } from './leak/leak-advice.js';
 import { withPastLeaks } from './leak/leaked-apps.js';
 import { isReplacingRoot } from './leak/open-leak.js';
+import { publishedKeyFindings } from './leak/published-keys.js';
 import { chainFindings } from './policy/chain-findings.js';
 import { observe, type Picture, withDetails } from './state/picture.js';
 import { problemLines } from './judge/problem-lines.js';
@@ -29,6 +30,7 @@ export async function status(run: Run): Promise<CommandResult> {
     ...ofChain,
     ...appFindings(run, view, picture.firstSafeEpoch),
     ...undeployedFindings(run, view, picture),
+    ...(await publishedKeyFindings(picture)),
     ...(await platformFindings(run, picture, view)),
   ];
   if (isFleetWorking(findings)) await writeServedRootCa(picture);

@@ -1,5 +1,6 @@
 import { once } from 'node:events';
 import { readFileSync } from 'node:fs';
+import { readFile } from 'node:fs/promises';
 import { createServer as createHttpsServer } from 'node:https';
 import { createServer, type Socket } from 'node:net';
 import { TLSSocket } from 'node:tls';
@@ -30,7 +31,7 @@ export async function startFront({ guestOf, policyFile, issuerFolder }: FrontOpt
   const tls = { key: readFileSync(SITE_TLS.key), cert: readFileSync(SITE_TLS.cert) };
   const services = createHttpsServer(tls, async (request, response) => {
     if (request.headers.host === 'tokens.example.com' && issuerFolder !== undefined)
-      return void response.end(readFileSync(`${issuerFolder}${request.url}`));
+      return void response.end(await readFile(`${issuerFolder}${request.url}`).catch(() => ''));
     const image = Object.values(OS_IMAGES).find(({ hash }) => request.url === `/${hash}.tar.gz`);
     if (image !== undefined) return void response.end(archiveOf(image.files));
     const answer = await decide(request, JSON.parse(readFileSync(policyFile, 'utf8')) as Policy);

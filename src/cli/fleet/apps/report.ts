@@ -74,18 +74,26 @@ export function* appFindings(run: Run, view: PolicyView | null, firstSafeEpoch: 
   }
 }
 
-/** Reports each application that has a version for the root after a leak, and whose last keys are still leaked ones. */
+/** Reports each application whose allowed version for the new root has never run, after a leak or where nothing can stay. */
 export function* undeployedFindings(run: Run, view: PolicyView | null, picture: Picture): Iterable<Finding> {
   const { firstSafeEpoch, details } = picture;
+  const due = Math.max(firstSafeEpoch, view?.canStay === false ? (view.roots?.current ?? 0) : 0);
   const callers = Map.groupBy(details?.applications?.history.callers ?? [], ({ appId }) => appId);
-  const safe = versionRows(run, view).filter(
-    ({ state, rootEpoch }) => state === 'allowed' && rootEpoch !== null && rootEpoch >= firstSafeEpoch,
-  );
-  for (const { name, number, appId } of new Map(safe.map((row) => [row.name, row])).values())
-    if (callers.get(appId)?.every(({ rootEpoch }) => rootEpoch < firstSafeEpoch))
+  const rows = versionRows(run, view).filter(({ state, rootEpoch }) => state === 'allowed' && (rootEpoch ?? -1) >= due);
+  for (const { name, number, appId } of new Map(rows.map((row) => [row.name, row])).values()) {
+    const newest = callers.get(appId)?.reduce((highest, { rootEpoch }) => Math.max(highest, rootEpoch), 0) ?? due;
+    const remedy = `Deploy ${name}@${number}, as \`dstack fleet allow ${name}\` says. If it is to run no more, stop it, and run \`dstack fleet revoke ${name}\``;
+    if (newest < firstSafeEpoch)
       yield finding(
         'APPLICATIONS_ON_LEAKED_ROOT',
         name,
-        `${name} has got only keys of a leaked root, and a running instance still has them. Deploy ${name}@${number}, as \`dstack fleet allow ${name}\` says. If it is to run no more, stop it, and run \`dstack fleet revoke ${name}\``,
+        `${name} has got only keys of a leaked root, and a running instance still has them. ${remedy}`,
       );
+    else if (newest < due)
+      yield finding(
+        'APPLICATIONS_STRANDED',
+        name,
+        `${name} has got no keys of the current root, and a workload that pins an earlier one does not boot. ${remedy}`,
+      );
+  }
 }

@@ -44,7 +44,10 @@ export async function revoke(run: Run, targets: readonly string[]): Promise<read
   const staying = [...readApps(fleet)]
     .filter(([name]) => targets.some((target) => target.startsWith(`${name}@`)))
     .flatMap(([name, { versions }]) =>
-      versions.filter(({ request }) => request?.to !== 'revoke').map(({ number }) => `${name}@${number}`),
+      versions
+        .slice(-1)
+        .filter(({ request }) => request?.to !== 'revoke')
+        .map(({ number }) => `${name}@${number}`),
     )
     .filter((version) => !targets.includes(version));
   const others = staying.length === 0 ? [] : [`This leaves ${staying.join(', ')} as before.`];

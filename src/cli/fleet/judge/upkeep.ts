@@ -69,7 +69,7 @@ export function* upkeepFindings(picture: Picture): Iterable<Finding> {
   yield* sharedHostNotes(replicas.filter(serves));
   yield* backupFolderFindings(picture, administered);
   // The leaked root is replaced, and the last step after the leak is not taken yet.
-  if (leak?.machines.length === 0)
+  if (leak?.machines.length === 0 && picture.fleet.policy !== null)
     yield note(
       'Copy all data out of the old guests before the next step, which is to revoke the versions that had the leaked keys.',
     );

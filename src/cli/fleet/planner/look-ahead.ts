@@ -1,6 +1,7 @@
 // The part of the plan that `dstack fleet status` cannot get from the judge, since only the platform shows it.
 import { CommandError } from '../../../lib/errors/command-error.js';
 import { APPLY, type Finding, finding } from '../finding.js';
+import { isReplacingRoot } from '../leak/open-leak.js';
 import { machinesOf } from '../machines/any-platform.js';
 import type { PolicyView, Wait } from '../policy/policy.js';
 import type { Run } from '../run.js';
@@ -13,6 +14,8 @@ import { isStep, isWait } from './situation.js';
 import { take } from './steps.js';
 
 export async function platformFindings(run: Run, picture: Picture, allowed: PolicyView | null): Promise<Finding[]> {
+  // The new machines stay closed, and the names stay with the old ones, until the command for the leak says otherwise.
+  if (isReplacingRoot(picture.leak)) return [];
   const platform = machinesOf(run);
   try {
     const situation = await situationOf(run, platform, picture, allowed);

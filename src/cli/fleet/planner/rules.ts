@@ -179,8 +179,12 @@ function* heldVersions({ allowances, hasTwoCopies }: Situation, waits: readonly 
 }
 
 /** Applications leave the outdated machines before those are retired. */
-function* moveNames({ readyWithAllRoots, findings, unlisted }: Situation, waits: readonly Wait[]): Iterable<Item> {
-  const staying = readyWithAllRoots.filter(
+function* moveNames(
+  { readyWithAllRoots, findings, unlisted, presence }: Situation,
+  waits: readonly Wait[],
+): Iterable<Item> {
+  const reachable = readyWithAllRoots.filter(({ name }) => presence.get(name) !== 'closed');
+  const staying = reachable.filter(
     ({ name }) => !findings.some(({ code, subject }) => code === 'REPLACED' && subject === name),
   );
   // A short outage is no reason to move a name, but a retirement is.

@@ -98,3 +98,11 @@ it('revokes all versions, also one that is asked for during the delay, which doe
   ).toEqual(['done', 'withdrawn', 'done']);
   expect(files()).toEqual([]);
 });
+
+it('goes on with a rotation in `apply`', async () => {
+  await operator.run('rotate', 4);
+  const registration = readChanges(practice).length;
+  await importFile(registration);
+  await governance.passDelay();
+  expect(await operator.run('apply', 4)).toContain(`changes/${registration}.json into the Safe`);
+});

@@ -1,0 +1,43 @@
+// The thief of a root can sign tokens for as long as an issuer's address publishes that root's token key.
+import { z } from 'zod';
+import { JWKS_PATH } from '../../../kms/identity/openid-documents.js';
+import { callUrl } from '../../call-url.js';
+import { type Finding, finding } from '../finding.js';
+import type { Picture } from '../state/picture.js';
+import { serves } from '../state/replicas.js';
+
+const keySet = z.object({ keys: z.array(z.object({ kid: z.string() })) });
+
+/** Returns null where no key set is served. This check grants nothing, so no certificate is verified. */
+async function keyIdsAt(address: string): Promise<string[] | null> {
+  try {
+    const { body } = await callUrl(new URL(address + JWKS_PATH), { timeoutMs: 5_000, maxAnswer: 2 ** 20 });
+    return keySet.parse(JSON.parse(Buffer.from(body).toString())).keys.map(({ kid }) => kid);
+  } catch {
+    return null;
+  }
+}
+
+/** It looks only under the first root after a leak, since a later rotation leaves harmless keys there too. */
+export async function publishedKeyFindings(picture: Picture): Promise<Finding[]> {
+  const { fleet, firstSafeEpoch, machines, retired } = picture;
+  const replica = picture.replicas.filter(serves).find(({ rootEpoch }) => rootEpoch === firstSafeEpoch);
+  if (firstSafeEpoch === 0 || replica === undefined) return [];
+  const all = [...machines, ...retired];
+  const earlier = all.map(({ inputs }): unknown => JSON.parse(inputs['settings.core.identity.issuer'] ?? 'null'));
+  // A machine that is its own issuer publishes no copy.
+  const issuers = [...new Set([fleet.config.identity.issuer, ...earlier])]
+    .filter((issuer) => typeof issuer === 'string')
+    .filter((issuer) => !all.some(({ url }) => url === issuer));
+  const safe = issuers.length === 0 ? null : await keyIdsAt(replica.url);
+  const published = safe === null ? [] : await Promise.all(issuers.map(keyIdsAt));
+  return issuers
+    .filter((_, at) => published[at]?.some((kid) => !safe?.includes(kid)))
+    .map((issuer) =>
+      finding(
+        'TOKEN_KEYS_NOT_PUBLISHED',
+        issuer,
+        `${issuer} still publishes a token key from before the leak, with which the thief can sign tokens. Take it down, and publish only the folder in issuer/`,
+      ),
+    );
+}
