@@ -56,10 +56,10 @@ export async function runInSite(command: readonly string[]): Promise<number> {
   const enter =
     'echo >&3 && read _ <&3 && exec setpriv --pdeathsig KILL unshare -nmpfiuC --kill-child --mount-proc "$@" 3>&-';
   const site = ['bash', 'test/support/machine/site.sh', root, images, ...command];
-  const { npm_execpath, CI, NO_COLOR, TERM, TEST_SAMPLE, DSTACK_CLOUD } = process.env;
+  const { npm_execpath, CI, NO_COLOR, TERM, TEST_SAMPLE, FLEET_SEED, DSTACK_CLOUD } = process.env;
   const child = spawn('unshare', ['--user', 'sh', '-c', enter, 'sh', ...site], {
     stdio: ['ignore', 'inherit', 'inherit', 'pipe'],
-    env: { PATH, npm_execpath, CI, NO_COLOR, TERM, TEST_SAMPLE, DSTACK_CLOUD, DISK_TOOLS },
+    env: { PATH, npm_execpath, CI, NO_COLOR, TERM, TEST_SAMPLE, FLEET_SEED, DSTACK_CLOUD, DISK_TOOLS },
   });
   const ended = once(child, 'exit');
   for (const signal of ['SIGINT', 'SIGTERM', 'SIGHUP']) process.on(signal, () => child.kill('SIGKILL'));
