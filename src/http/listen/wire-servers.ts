@@ -142,8 +142,7 @@ export class WireServers {
       });
       session.setTimeout(this.#limits.sessionTimeout, () => this.#endIdle(session));
     });
-    // Node hands each buffered piece to the session, and throws where nobody can catch it if an earlier one has ended that.
-    if (frames.readableLength > 0) frames.unshift(frames.read(frames.readableLength));
+    if (frames === socket) process.nextTick(joinBuffered, socket);
     // Creates the session, and emits the event above, before it returns.
     this.#http2.emit('connection', frames);
   }
@@ -200,6 +199,15 @@ export class WireServers {
     this.#http1.close();
     this.#http2.close();
   }
+}
+
+/**
+ * In the tick after a session's creation, Node hands it each buffered piece, and throws where nobody can catch it if an
+ * earlier piece has ended that session. This must run just before: any sooner, a socket with a full buffer is never read again.
+ */
+function joinBuffered(socket: Socket): void {
+  if (socket.readableLength > 0 && socket.listenerCount('data') === 0)
+    socket.unshift(socket.read(socket.readableLength));
 }
 
 /** Sends 100 (Continue) where it is expected. Refuses other expectations, and tunnels. */
