@@ -57,7 +57,7 @@ describe('host maintenance', () => {
     expect([await keyNow(), await app.run('cat /dstack/persistent/note')]).toEqual([key, 'kept']);
   }
 
-  it('three replicas show their hosts, and status warns until a backup has their root', async () => {
+  it('three replicas show their hosts, and apply backs their root up', async () => {
     const own: Record<string, string> = { [tableOf('kms-2')]: `${tableOf('kms-2')}\n${tableOf('kms-3')}` };
     for (const holder of HOLDERS) {
       const identity = await generateX25519Identity();
@@ -81,14 +81,11 @@ describe('host maintenance', () => {
       new RegExp(`kms-3 got no keys: .*allow the device ${devices[2]}\\. The steps are in \\S+$`),
     );
     await confine(devices);
-    expect(await operator.run('dstack fleet apply')).toMatch(
-      /Warning: .*one round of host updates can destroy the last copy of that root/,
-    );
+    expect(await operator.run('dstack fleet apply')).toContain('Give every holder a copy');
 
     const before = await status();
     expect(before.replicas).toMatchObject(NAMES.map((name) => ({ name, host: deviceIdOf(hostOf(name).host) })));
-    expect(before.findings).toMatchObject([{ code: 'BACKUP_DUE', text: expect.stringContaining('host updates') }]);
-    await operator.run('dstack fleet backup');
+    expect(before.findings).toEqual([]);
     expect(await operator.run(STATUS)).not.toMatch(/host updates|share a host/);
     const reader = await production.terminal('~/kms');
     await reader.run('NAME=kms-2');
