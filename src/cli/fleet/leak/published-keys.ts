@@ -31,13 +31,11 @@ export async function publishedKeyFindings(picture: Picture): Promise<Finding[]>
     .filter((issuer) => !all.some(({ url }) => url === issuer));
   const safe = issuers.length === 0 ? null : await keyIdsAt(replica.url);
   const published = safe === null ? [] : await Promise.all(issuers.map(keyIdsAt));
-  return issuers
-    .filter((_, at) => published[at]?.some((kid) => !safe?.includes(kid)))
-    .map((issuer) =>
-      finding(
-        'TOKEN_KEYS_NOT_PUBLISHED',
-        issuer,
-        `${issuer} still publishes a token key from before the leak, with which the thief can sign tokens. Take it down, and publish only the folder in issuer/`,
-      ),
-    );
+  return issuers.flatMap((issuer, at) => {
+    const kids = published[at];
+    // An address that was taken down looks the same, so this is no problem for the exit status.
+    if (!kids) return [finding('NOTE', issuer, `It was not checked whether ${issuer} publishes a leaked token key.`)];
+    const text = `${issuer} still publishes a token key from before the leak, with which the thief can sign tokens. Take it down, and publish only the folder in issuer/`;
+    return kids.every((kid) => safe?.includes(kid)) ? [] : [finding('TOKEN_KEYS_NOT_PUBLISHED', issuer, text)];
+  });
 }
