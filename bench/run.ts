@@ -1,4 +1,4 @@
-// `npm run bench`: sizing figures, or what an option chooses. Only ratios within one run are comparable across machines.
+// `npm run bench`: the interfaces that users call, or what an option chooses. Only ratios within one run are comparable across machines.
 import { mkdtempSync, rmSync } from 'node:fs';
 import { tmpdir } from 'node:os';
 import { join } from 'node:path';
@@ -19,6 +19,9 @@ const { values, positionals } = parseArgs({
       description:
         'for each figure, 5 unless given; with --traffic or --lean 7, with --overload 3, with --dead-address 20, with --capacity 30 of idling, with --fleet 600, with --memory or --container 60, with --soak 3600',
     },
+    seed: { type: 'string', default: '1', description: 'draws the sizes and names' },
+    scale: { type: 'string', default: '1', description: 'multiplies the calls of a round, and the large inputs' },
+    sizing: { type: 'boolean', default: false, description: 'instead: rate, delay and memory at two loads' },
     json: { type: 'boolean', default: false },
     grpc: { type: 'boolean', default: false, description: 'only: gRPC and gRPC-Web beside a bare Connect server' },
     handshake: { type: 'boolean', default: false, description: 'only: a new KMS connection beside a bare mTLS server' },
@@ -54,8 +57,7 @@ const { values, positionals } = parseArgs({
     },
     against: {
       type: 'string',
-      description:
-        'another built checkout: for --traffic, --overload, --dead-address, --lean and --verify-command; without them, instead: prpc beside that checkout',
+      description: 'another built checkout: for the part policy, --traffic, --overload, --dead-address and --lean',
     },
     'quote-storm': {
       type: 'boolean',
@@ -195,10 +197,15 @@ else if (values['verify-storm']) {
   await (
     await import('./kms-storm.js')
   ).benchKmsStorm(await newWorkspace(), { machines: clients, idleSeconds: seconds });
-} else if (values.grpc || values.handshake || values.memory || values.against !== undefined) {
-  const { grpc, handshake, against = null } = values;
-  await compare(await newWorkspace(), { grpc, handshake, against, memorySeconds });
-} else {
+} else if (values.grpc || values.handshake || values.memory) {
+  const { grpc, handshake } = values;
+  await compare(await newWorkspace(), { grpc, handshake, memorySeconds });
+} else if (values.sizing) {
   const { peer, json } = values;
   await (await import('./sizing/sizing.js')).benchSizing(await newWorkspace(), { peer, seconds, json });
+} else {
+  const { seed, peer, against } = values;
+  const scale = Number(values.scale);
+  if (!(scale > 0)) throw new Error('--scale must be a number above 0');
+  await (await import('./users/users.js')).benchUsers(directory, { parts: positionals, seed, scale, peer, against });
 }

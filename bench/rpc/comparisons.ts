@@ -1,6 +1,6 @@
-// Part of `npm run bench`: the figures of gRPC, prpc, handshakes and memory that have a bound.
+// Part of `npm run bench`: the figures of gRPC, handshakes and memory that have a bound.
 import { closeSync, openSync } from 'node:fs';
-import { join, resolve } from 'node:path';
+import { join } from 'node:path';
 import { bringUp, type RunningSystem } from '../../src/cli/dev/bring-up.js';
 import { freePort } from '../../src/cli/dev/free-port.js';
 import type { Workspace } from '../../src/cli/dev/workspace.js';
@@ -15,30 +15,23 @@ export interface Comparisons {
   readonly handshake: boolean;
   /** Seconds of load before memory is read; null to leave that out. */
   readonly memorySeconds: number | null;
-  /** A built checkout of another version, to compare prpc with. */
-  readonly against: string | null;
 }
 
 /** Bounds of resident memory under load. */
 export const MAX_MIB = { agent: 135, KMS: 130 } as const;
 export const MAX_IDLE_MIB = 80;
-const CALLS = 3_000;
 /** A call may cost this many times the CPU of one to a bare Connect server. */
 export const MAX_CONNECT_COST = 1.4;
 const GRPC_CALLS = 1_500;
 const HANDSHAKES = 160;
 
 /** Prints the figures. A missed bound sets the exit code. */
-export async function compare(
-  workspace: Workspace,
-  { grpc, handshake, memorySeconds, against }: Comparisons,
-): Promise<void> {
+export async function compare(workspace: Workspace, { grpc, handshake, memorySeconds }: Comparisons): Promise<void> {
   const servers = new Servers(workspace.directory);
   const report = async (results: Promise<readonly Result[]>): Promise<void> => {
     for (const result of await results.finally(() => servers.stop())) print(result);
   };
   if (grpc) await report(grpcCost(servers));
-  if (against !== null) await report(prpcCost(servers, resolve(against)));
   if (!handshake && memorySeconds === null) return;
   const log = openSync(join(workspace.directory, 'log'), 'w');
   const running = await bringUp(workspace, () => undefined, log, { withAgent: false });
@@ -82,19 +75,6 @@ async function grpcCost(servers: Servers): Promise<Result[]> {
     ratio('gRPC GetKey', 'bare Connect, gRPC', MAX_CONNECT_COST),
     ratio('gRPC-Web GetKey', 'bare Connect, gRPC-Web', MAX_CONNECT_COST),
   ];
-}
-
-async function prpcCost(servers: Servers, checkout: string): Promise<Result[]> {
-  const [ours, other] = await Promise.all([servers.agent(), servers.agent(checkout)]);
-  const results: Result[] = [];
-  for (const method of Object.keys(PRPC) as (keyof typeof PRPC)[]) {
-    const of = ({ pid, socket }: Server): Contender => ({ pid, load: prpcLoad(socket, [method]) });
-    const name = `prpc ${method}`;
-    const calls = method === 'GetKey' || method === 'Version' ? CALLS : CALLS / 5;
-    const ratio = await alternate<string>({ [name]: of(ours), 'the other checkout': of(other) }, calls);
-    results.push(ratio(name, 'the other checkout', 1.1));
-  }
-  return results;
 }
 
 async function handshakeCost(servers: Servers, { system, processes }: RunningSystem): Promise<Result[]> {

@@ -1,4 +1,4 @@
-// `npm run bench`: the figures to size a fleet by, at the usual load and at ten times that.
+// `npm run bench -- --sizing`: the figures to size a fleet by, at the usual load and at ten times that.
 import { statSync } from 'node:fs';
 import { resolve } from 'node:path';
 import type { Workspace } from '../../src/cli/dev/workspace.js';

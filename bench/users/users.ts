@@ -1,0 +1,46 @@
+// `npm run bench`: the CPU of everything that users call, each beside its peer.
+import { mkdtempSync } from 'node:fs';
+import { join, resolve } from 'node:path';
+import { installedPackage } from '../installed-package.js';
+import { CHECKOUT, Servers } from '../rpc/servers.js';
+import { type Bench, Draws } from './bench.js';
+
+type Part = () => Promise<{ readonly bench: (inputs: Bench) => Promise<void> }>;
+
+const PARTS: Readonly<Record<string, Part>> = {
+  // libraries
+  // sdk
+  // services
+  // audit
+  // policy
+};
+
+export interface UsersOptions {
+  /** All unless some are named. */
+  readonly parts: readonly string[];
+  readonly seed: string;
+  readonly scale: number;
+  readonly peer: string | undefined;
+  readonly against: string | undefined;
+}
+
+/** Prints the figures. A missed bound sets the exit code. */
+export async function benchUsers(root: string, { parts, seed, scale, peer, against }: UsersOptions): Promise<void> {
+  const unknown = parts.find((name) => !Object.hasOwn(PARTS, name));
+  if (unknown !== undefined) throw new Error(`there is no part ${unknown}, only ${Object.keys(PARTS).join(', ')}`);
+  const shared = {
+    installed: await installedPackage(CHECKOUT, root),
+    against: against === undefined ? null : await installedPackage(against, root),
+    peer: peer === undefined ? null : resolve(peer),
+    scale,
+    schedule: scale < 0.1 ? { warmUp: 0, rounds: 1 } : { warmUp: 5, rounds: 9 },
+  };
+  for (const [name, load] of Object.entries(PARTS)) {
+    if (parts.length > 0 && !parts.includes(name)) continue;
+    process.stdout.write(`\n${name}, with the seed ${seed}\n`);
+    const directory = mkdtempSync(join(root, `${name}-`));
+    const servers = new Servers(directory);
+    const { bench } = await load();
+    await bench({ ...shared, directory, servers, draws: new Draws(`${seed} ${name}`) }).finally(() => servers.stop());
+  }
+}
