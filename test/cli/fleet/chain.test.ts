@@ -10,6 +10,7 @@ import { contractFunction } from '../../../src/kms/policy/chain/abi.js';
 import { sha256 } from '../../../src/lib/crypto/sha256.js';
 import { hex } from '../../../src/lib/encoding/hex.js';
 import { developmentPpid } from '../../../src/simulator/tdx/tdx-pki.js';
+import { dstack } from '../../support/bin/run-dstack.js';
 import { Governance } from '../../support/chain/governance.js';
 import { startTestChain } from '../../support/chain/test-chain.js';
 import { APP, Operator } from '../../support/fleet/operator.js';
@@ -94,6 +95,20 @@ it('creates and activates no root beside a KMS that the folder does not know', a
     /cannot let an application stay.*cannot be undone/s,
   );
   expect(await finish('rotate --activate')).toContain('Every replica serves root epoch 1');
+  expect(await operator.key(operator.portOf('a'))).toMatch(/^[0-9a-f]{64}$/);
+});
+
+it('closes the old epoch with the files that the manual names', async () => {
+  const chain = (...words: string[]) => dstack(['chain', ...words, '--config', practice.fleetFile]);
+  const oldKey = () => operator.key(operator.portOf('a'), { root_epoch: 0 });
+  const file = (role = ''): string => join(practice.directory, `close${role}.json`);
+  expect(await oldKey()).toMatch(/^[0-9a-f]{64}$/);
+  expect((await chain('check')).stdout).toMatch(new RegExp(`allows .*${image} in root epoch 0, 1$`, 'm'));
+  const { status, stderr } = await chain('revoke', '--root-epoch', '0', '--os-image', image, '--safe', file());
+  expect(status, stderr).toBe(0);
+  for (const role of ['-schedule', '-execute']) await governance.importFile(file(role));
+  expect((await chain('check')).stdout).toMatch(new RegExp(`allows .*${image} in root epoch 1$`, 'm'));
+  await expect.poll(oldKey, { timeout: 30_000, interval: 500 }).not.toMatch(/^[0-9a-f]{64}$/);
   expect(await operator.key(operator.portOf('a'))).toMatch(/^[0-9a-f]{64}$/);
 });
 

@@ -113,7 +113,7 @@ export class Operator {
   }
 
   /** The key that the running application gets there, or the refusal. */
-  async key(port: number): Promise<string> {
+  async key(port: number, epochs = {}): Promise<string> {
     const call = (method: string, message = {}) => {
       const client = new TlsClient(port, this.#identity);
       return client
@@ -131,7 +131,7 @@ export class Operator {
         proofKeyOfApp(this.practice),
       );
     }
-    return call('GetKey', { name: 'a' }).then(({ key, error }) => String(key ?? error), String);
+    return call('GetKey', { name: 'a', ...epochs }).then(({ key, error }) => String(key ?? error), String);
   }
 }
 

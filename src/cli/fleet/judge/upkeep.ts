@@ -108,7 +108,7 @@ function* rootBackupFindings(picture: Picture, replicas: readonly Administered[]
 }
 
 function lackOfLastBackup(roots: Picture['rootsInLastBackup']): string {
-  if (roots === null) return 'this folder has no backup';
+  if (roots === null) return '`dstack fleet` has no backup of the newest root in this folder';
   return `this folder's last backup ${roots.length === 0 ? 'is for other holders, or is damaged' : 'lacks the newest root'}`;
 }
 
