@@ -101,7 +101,7 @@ export function machine(pki: DevelopmentTdxPki, at: number, imageHash: Uint8Arra
 }
 
 /** Another machine under the same CA. */
-function platformOf(pki: DevelopmentTdxPki, seed: Uint8Array, at: number): DevelopmentTdxPki {
+export function platformOf(pki: DevelopmentTdxPki, seed: Uint8Array, at: number): DevelopmentTdxPki {
   const pck = seededKey(seed, 'p256', 'tdx-pck');
   const ppid = randomBytes(16);
   const subject = {

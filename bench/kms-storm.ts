@@ -1,4 +1,4 @@
-// Part of `npm run bench -- --verify-storm`: fleets of unknown machines boot at once, and ask one KMS for their keys.
+// `npm run bench -- --boot-storm`: fleets of unknown machines boot at once, and ask one KMS for their keys.
 import { fork } from 'node:child_process';
 import { once } from 'node:events';
 import { closeSync, openSync, readFileSync } from 'node:fs';

@@ -9,11 +9,11 @@ export interface Pccs {
   readonly requests: Record<'answered' | 'dropped', number>;
 }
 
-/** Serves the collateral of simulated hardware until this process ends. */
+/** Serves all that the vendors of simulated hardware publish, until this process ends. */
 export async function startPccs(seed: Uint8Array): Promise<Pccs> {
   const port = await sparePort();
   const pccs: Pccs = { url: `http://127.0.0.1:${port}`, isAway: false, requests: { answered: 0, dropped: 0 } };
-  const answers = vendorAnswers(seed, { now: Date.now() / 1000 });
+  const answers = vendorAnswers(seed, { now: Date.now() / 1000, publishedAt: pccs.url });
   const server = createServer((request, response) => {
     pccs.requests[pccs.isAway ? 'dropped' : 'answered']++;
     const answer = answers.find(({ url }) => url.toLowerCase().endsWith(String(request.url).toLowerCase()));

@@ -28,7 +28,7 @@ const { values, positionals } = parseArgs({
     memory: {
       type: 'boolean',
       default: false,
-      description: 'instead: agent memory after mixed prpc and gRPC; with --verify, that of the Verifier service',
+      description: 'instead: agent memory after mixed prpc and gRPC',
     },
     traffic: {
       type: 'boolean',
@@ -70,20 +70,11 @@ const { values, positionals } = parseArgs({
       description:
         'instead: a crowd of verifiers before that device; agent, container, typescript and python choose servers',
     },
-    verify: {
+    'verifier-memory': { type: 'boolean', default: false, description: 'instead: the Verifier after 100,000 verdicts' },
+    'boot-storm': {
       type: 'boolean',
       default: false,
-      description: 'instead: verification of recorded evidence beside another verifier, and the Verifier service',
-    },
-    'verify-command': {
-      type: 'boolean',
-      default: false,
-      description: 'instead: CPU of one `dstack verify` from the npm package, beside `node -e 0`',
-    },
-    'verify-storm': {
-      type: 'boolean',
-      default: false,
-      description: 'instead: cold evidence all at once, and boot storms of 300 and 3,000 machines before a KMS',
+      description: 'instead: boot storms of 300 and 3,000 machines before a KMS',
     },
     fleet: {
       type: 'boolean',
@@ -108,8 +99,7 @@ const { values, positionals } = parseArgs({
     },
     clients: {
       type: 'string',
-      description:
-        '500 for --fleet, 1,000 for --site, 3,000 for --verify-storm and 10,000 for --capacity, unless given',
+      description: '500 for --fleet, 1,000 for --site, 3,000 for --boot-storm and 10,000 for --capacity, unless given',
     },
     audit: {
       type: 'boolean',
@@ -176,10 +166,7 @@ else if (values.capacity)
     machines: clients,
     idleSeconds: Number(values.seconds ?? 30),
   });
-else if (values['verify-command'])
-  await (await import('./verify-command.js')).benchVerifyCommand(directory, values.against ?? null, seconds);
-else if (values.verify && values.memory) await (await import('./verify-service.js')).benchServiceMemory();
-else if (values.verify) await (await import('./verify.js')).benchVerification();
+else if (values['verifier-memory']) await (await import('./verifier-memory.js')).benchVerifierMemory(directory);
 else if (values['quote-storm']) await (await import('./quote-storm.js')).quoteStorm(await newWorkspace());
 else if (values.site) await (await import('./site/site.js')).benchSite(await newWorkspace(), positionals, clients);
 else if (values.fleet) await (await import('./replicas.js')).benchFleet(await newWorkspace(), { clients, seconds });
@@ -192,8 +179,7 @@ else if (values.audit && values.memory)
   await (await import('./audit-read.js')).benchAuditRead(await newWorkspace(), 1_000_000);
 else if (values.audit) await (await import('./audit.js')).benchAudit(await newWorkspace(), 100_000);
 else if (values.strangers) await (await import('./strangers.js')).benchStrangers(await newWorkspace(), positionals);
-else if (values['verify-storm']) {
-  await (await import('./verify-storm.js')).benchVerificationStorm(clients, seconds);
+else if (values['boot-storm']) {
   await (
     await import('./kms-storm.js')
   ).benchKmsStorm(await newWorkspace(), { machines: clients, idleSeconds: seconds });

@@ -1,7 +1,7 @@
 import { readFileSync } from 'node:fs';
 import { Agent, type IncomingMessage, request, type RequestOptions } from 'node:http';
 import { Agent as TlsAgent } from 'node:https';
-import { text } from 'node:stream/consumers';
+import { buffer } from 'node:stream/consumers';
 import { createSecureContext, type SecureContext } from 'node:tls';
 import { encodeAttestation } from '../../src/attestation/wire/decode.js';
 import type { System } from '../../src/cli/dev/bring-up.js';
@@ -10,6 +10,7 @@ import { tokenReportData } from '../../src/lib/crypto/jwt-svid.js';
 import { hex } from '../../src/lib/encoding/hex.js';
 import { attesters, fleet, type Pair } from '../fleet.js';
 import { appContext, PRPC } from '../rpc/loads.js';
+import type { Machine } from '../users/hardware.js';
 import { freshBodies, UPSTREAM_WAY } from '../verify-requests.js';
 
 /** Makes one call as one of the concurrent callers, which are numbered from 0. */
@@ -32,26 +33,33 @@ interface KmsTarget {
 }
 
 /** With a timeout, the client drops an idle connection before the server does. */
-const KEEP_ALIVE = { keepAlive: true, timeout: 4_000, maxFreeSockets: Infinity };
+export const KEEP_ALIVE = { keepAlive: true, timeout: 4_000, maxFreeSockets: Infinity };
 
 /** Each caller has an address of its own, as real machines have. */
-const from = (caller: number, port: number): RequestOptions => ({
+export const from = (caller: number, port: number): RequestOptions => ({
   host: 'localhost',
   port,
   family: 4,
   localAddress: `127.1.${caller >> 8}.${caller & 255}`,
 });
 
-async function post(place: RequestOptions, path: string, body: string | Uint8Array, expected: string): Promise<string> {
+/** @param expected a text that the response must have */
+export async function post(
+  place: RequestOptions,
+  path: string,
+  body: string | Uint8Array,
+  expected: string,
+  type = 'application/json',
+): Promise<string> {
   const protocol = place.agent instanceof TlsAgent ? 'https:' : 'http:';
-  const options = { ...place, protocol, path, method: 'POST', headers: { 'content-type': 'application/json' } };
+  const options = { ...place, protocol, path, method: 'POST', headers: { 'content-type': type } };
   const response = await new Promise<IncomingMessage>((resolve, reject) => {
     request(options, resolve).on('error', reject).end(body);
   });
-  const answer = await text(response);
+  const answer = await buffer(response);
   if (response.statusCode !== 200 || !answer.includes(expected))
-    throw new Error(`status ${response.statusCode}: ${answer.slice(-300)}`);
-  return answer;
+    throw new Error(`${path}: status ${response.statusCode}: ${answer.subarray(-600)}`);
+  return answer.toString('latin1');
 }
 
 function repeated(perSecond: number, call: Call): Kind {
@@ -113,14 +121,14 @@ export function tokenCalls({ workspace, system, port }: KmsTarget): Calls {
   return { 'token for a new machine': { perSecond: 200, prepare }, 'bundle, new connection': repeated(300, poll) };
 }
 
-function connections(secureContext: SecureContext, areKept: boolean): TlsAgent {
+export function connections(secureContext: SecureContext, areKept: boolean): TlsAgent {
   return new TlsAgent({ secureContext, maxCachedSessions: 0, ...(areKept ? KEEP_ALIVE : {}) });
 }
 
-export function verifierCalls(port: number): Calls {
+export function verifierCalls(port: number, machine: Machine): Calls {
   const agent = new Agent(KEEP_ALIVE);
   const prepare = async (count: number): Promise<Call[]> =>
-    (await freshBodies(UPSTREAM_WAY, count)).map(
+    (await freshBodies(machine, UPSTREAM_WAY, count)).map(
       (body) => (caller) => post({ ...from(caller, port), agent }, '/verify', body, '"is_valid":true'),
     );
   return { 'POST /verify': { perSecond: 400, prepare } };

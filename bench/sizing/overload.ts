@@ -25,7 +25,7 @@ export async function benchOverload(workspace: Workspace, against: string | null
     for (const checkout of against === null ? [CHECKOUT] : [CHECKOUT, against]) {
       const installed = await installedPackage(checkout, workspace.directory);
       const start = (name: string, config: string) => servers.dstack(installed, [name, '-c', config]);
-      agents.push(await agentStarter(workspace)({ isOurs: true, start }));
+      agents.push(await agentStarter(workspace.directory)({ isOurs: true, start }));
     }
     // This round warms the agents up.
     await round(agents, seconds);

@@ -4,21 +4,26 @@ import { closeSync, cpSync, globSync, mkdtempSync, openSync, readFileSync, write
 import { createServer } from 'node:http';
 import { join } from 'node:path';
 import { parse, stringify } from 'smol-toml';
-import { bringUp } from '../../src/cli/dev/bring-up.js';
+import { bringUp, type System } from '../../src/cli/dev/bring-up.js';
 import type { DstackProcess } from '../../src/cli/dev/child.js';
 import { sparePort } from '../../src/cli/dev/free-port.js';
 import { unixClient } from '../../src/cli/dev/http.js';
 import { answered, opened } from '../../src/cli/dev/responses.js';
 import type { Workspace } from '../../src/cli/dev/workspace.js';
 import { mergeDocuments } from '../../src/lib/config/merge.js';
-import { certificatePem } from '../../src/lib/x509/pem.js';
+import { hex } from '../../src/lib/encoding/hex.js';
+import { developmentGcpPcr0 } from '../../src/simulator/gcp/gcp-firmware.js';
+import { DEVELOPMENT_GCP_PROJECT } from '../../src/simulator/tpm/tpm-pki.js';
+import type { Pair } from '../fleet.js';
 import { temporaryCa } from '../kms-storm.js';
-import { startPccs } from '../pccs.js';
 import { recordedConfig } from '../recorded-agent.js';
-import { machine, seed } from '../verify-requests.js';
+import type { Hardware } from '../users/hardware.js';
 import { agentCalls, type Calls, keyCalls, tokenCalls, verifierCalls } from './calls.js';
 
 const HOST = '127.0.0.1';
+
+/** The files in the folder of `--peer`. */
+export const UPSTREAM = { agent: 'dstack-simulator', kms: 'dstack-kms', verifier: 'dstack-verifier' } as const;
 
 export interface Programs {
   readonly isOurs: boolean;
@@ -32,62 +37,83 @@ export interface Service {
   readonly counters: Readonly<Record<string, () => number>>;
 }
 
-export type Starter = (programs: Programs) => Promise<Service>;
+export interface AgentService extends Service {
+  readonly socket: string;
+}
+
+export interface Listening extends Service {
+  readonly port: number;
+  readonly isOurs: boolean;
+}
+
+export type Starter<Started = Service> = (programs: Programs) => Promise<Started>;
+
+export interface KmsStarter {
+  readonly start: Starter<Listening>;
+  readonly system: System;
+  readonly tempCa: Pair;
+}
 
 function written(folder: string, settings: object): string {
   writeFileSync(join(folder, 'settings.toml'), stringify(settings));
   return join(folder, 'settings.toml');
 }
 
-export function agentStarter({ directory }: Workspace): Starter {
+export function agentStarter(directory: string, further: object = {}): Starter<AgentService> {
   return async ({ start, isOurs }) => {
     const folder = mkdtempSync(join(directory, 'a-'));
     const upstreams = {
       default: { log_level: 'warn' },
       'guest-api': { address: `unix:${join(folder, 'guest.sock')}` },
     };
-    const agent = start('agent', written(folder, mergeDocuments(recordedConfig(folder), isOurs ? {} : upstreams)));
+    const settings = [further, isOurs ? {} : upstreams].reduce<object>(mergeDocuments, recordedConfig(folder));
+    const agent = start('agent', written(folder, settings));
     const socket = join(folder, 'dstack.sock');
     const client = unixClient(socket);
     await answered(agent, () => client.post('/Version', {})).finally(() => client.close());
-    return { pid: agent.pid, calls: agentCalls(socket), counters: {} };
+    return { pid: agent.pid, socket, calls: agentCalls(socket), counters: {} };
   };
 }
 
-export async function kmsStarter(workspace: Workspace): Promise<Starter> {
+export async function kmsStarter(workspace: Workspace, hardware: Hardware): Promise<KmsStarter> {
   const { directory, paths } = workspace;
   const log = openSync(join(directory, 'log'), 'w');
   const running = await bringUp(workspace, () => undefined, log, { withAgent: false }).finally(() => closeSync(log));
   const tempCa = await temporaryCa(running).finally(() => running.stop());
-  return async ({ start, isOurs }) => {
+  const { system } = running;
+  const startKms: Starter<Listening> = async ({ start, isOurs }) => {
     const [folder, port] = [mkdtempSync(join(directory, 'kms-')), await sparePort()];
-    const [keys, pccs, policy] = [join(folder, 'keys'), await startPccs(workspace.seed), await startPolicy()];
+    const [keys, policy] = [join(folder, 'keys'), await startPolicy()];
     cpSync(paths.keys, keys, { recursive: true });
     const shared = {
       rpc: { port },
       core: {
         cert_dir: keys,
         auth_api: { type: 'webhook', webhook: { url: policy.url } },
-        attestation: { urls: { pccs: pccs.url } },
+        attestation: hardware.settings(folder, isOurs),
+        gcp_projects: [DEVELOPMENT_GCP_PROJECT],
       },
     };
     const development = parse(readFileSync(paths.kmsConfig, 'utf8').replace(/^collateral_file = .*/m, ''));
     const settings = [shared, isOurs ? {} : upstreamKms(keys)].reduce(mergeDocuments, development);
     const kms = start('kms', written(folder, settings));
     await opened(kms, { host: HOST, port });
-    const target = { workspace, system: running.system, tempCa, port };
+    const target = { workspace, system, tempCa, port };
     return {
       pid: kms.pid,
+      port,
+      isOurs,
       calls: { ...keyCalls(target), ...(isOurs ? tokenCalls(target) : {}) },
       counters: {
         'policy requests': () => policy.requests,
-        'PCCS requests': () => pccs.requests.answered,
+        'PCCS requests': () => hardware.vendors.requests.answered,
         // Files of the log are allocated ahead, so their sizes say nothing.
         'audit bytes': () =>
           globSync(join(folder, '**/*.jsonl')).reduce((sum, file) => sum + readFileSync(file).lastIndexOf('}') + 1, 0),
       },
     };
   };
+  return { start: startKms, system, tempCa };
 }
 
 /** Upstream's KMS cannot attest itself here, and would download the OS image. So it does less than ours. */
@@ -113,21 +139,23 @@ async function startPolicy(): Promise<{ readonly url: string; readonly requests:
   return policy;
 }
 
-export function verifierStarter({ directory }: Workspace): Starter {
+export function verifierStarter(directory: string, hardware: Hardware): Starter<Listening> {
   return async ({ start, isOurs }) => {
     const [folder, port] = [mkdtempSync(join(directory, 'verifier-')), await sparePort()];
-    const [tdx, pccs] = [join(folder, 'root.pem'), await startPccs(seed)];
-    writeFileSync(tdx, certificatePem(machine.root));
-    const attestation = { insecure_allow_external_trust_anchors: true, root_ca: { tdx }, urls: { pccs: pccs.url } };
-    // Upstream's Verifier demands an address, though this evidence needs no download.
-    const images = isOurs ? '' : `${pccs.url}/{OS_IMAGE_HASH}`;
-    const settings = { address: HOST, port, image_cache_dir: folder, image_download_url: images, attestation };
-    const verifier = start('verifier', written(folder, settings));
+    const { url, requests } = hardware.vendors;
+    const shared = { address: HOST, port, image_cache_dir: folder, attestation: hardware.settings(folder, isOurs) };
+    const own = isOurs
+      ? { image_download_url: '', image: { gcp_pcr0: [hex(developmentGcpPcr0())] } }
+      : // Upstream's Verifier demands an address, though this evidence needs no download.
+        { image_download_url: `${url}/{OS_IMAGE_HASH}` };
+    const verifier = start('verifier', written(folder, { ...shared, ...own }));
     await opened(verifier, { host: HOST, port });
     return {
       pid: verifier.pid,
-      calls: verifierCalls(port),
-      counters: { 'PCCS requests': () => pccs.requests.answered },
+      port,
+      isOurs,
+      calls: verifierCalls(port, hardware.machine('tdx', 'running')),
+      counters: { 'PCCS requests': () => requests.answered },
     };
   };
 }

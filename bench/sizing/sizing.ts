@@ -4,12 +4,12 @@ import { resolve } from 'node:path';
 import type { Workspace } from '../../src/cli/dev/workspace.js';
 import { installedPackage } from '../installed-package.js';
 import { CHECKOUT, Servers } from '../rpc/servers.js';
+import { Hardware } from '../users/hardware.js';
 import { agentCalls } from './calls.js';
 import { CALLERS, type Figure, measure } from './load.js';
 import { serverPid } from './server-pid.js';
-import { agentStarter, kmsStarter, type Programs, type Service, verifierStarter } from './services.js';
+import { agentStarter, kmsStarter, type Programs, type Service, UPSTREAM, verifierStarter } from './services.js';
 
-const UPSTREAM = { agent: 'dstack-simulator', kms: 'dstack-kms', verifier: 'dstack-verifier' } as const;
 const HEAD = ['call', 'callers', 'CPU ms', 'calls/s', 'p99 ms', 'peak MiB', 'failed'];
 
 export interface SizingOptions {
@@ -29,15 +29,16 @@ export async function benchSizing(workspace: Workspace, { peer, seconds, json }:
     isOurs: false,
     start: (name, config) => servers.program(resolve(String(peer), UPSTREAM[name]), ['-c', config]),
   };
+  const hardware = await Hardware.start(workspace.seed);
   const starters = {
-    agent: agentStarter(workspace),
-    KMS: await kmsStarter(workspace),
-    Verifier: verifierStarter(workspace),
+    agent: agentStarter(workspace.directory),
+    KMS: (await kmsStarter(workspace, hardware)).start,
+    Verifier: verifierStarter(workspace.directory, hardware),
   };
   const figures: Figure[] = [];
   if (!json) process.stdout.write(`${line(HEAD)}  for each call\n`);
   for (const [name, start] of Object.entries(starters)) {
-    const sides = new Map([[name, await start(ours)]]);
+    const sides = new Map<string, Service>([[name, await start(ours)]]);
     if (hasPrograms) sides.set(`peer ${name}`, await start(theirs));
     else if (peer !== undefined && name === 'agent')
       sides.set('peer agent', { pid: await serverPid(peer), calls: agentCalls(peer), counters: {} });

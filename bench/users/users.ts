@@ -8,9 +8,12 @@ import { type Bench, Draws } from './bench.js';
 type Part = () => Promise<{ readonly bench: (inputs: Bench) => Promise<void> }>;
 
 const PARTS: Readonly<Record<string, Part>> = {
-  // libraries
+  libraries: () => import('./libraries.js'),
   // sdk
-  // services
+  agent: () => import('./agent.js'),
+  kms: () => import('./kms.js'),
+  verifier: () => import('./verifier.js'),
+  commands: () => import('./commands.js'),
   // audit
   // policy
 };

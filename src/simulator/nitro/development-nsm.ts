@@ -27,6 +27,8 @@ export interface DevelopmentNsmOptions {
   /** By index, 48 bytes each; read for every document. */
   readonly pcrs: ReadonlyMap<number, Uint8Array>;
   readonly moduleId: string;
+  /** Gives another enclave under the same root its own certificate. */
+  readonly enclave?: string;
   /** Payload map of indefinite length, as AWS writes it (trap T14); definite when false. */
   readonly indefiniteMaps?: boolean;
 }
@@ -42,7 +44,7 @@ export interface DevelopmentNsm {
 /** @throws TypeError unless `seed` is 32 bytes */
 export function createDevelopmentNsm(options: DevelopmentNsmOptions): DevelopmentNsm {
   const { platform = 'nitro-enclave', seed, clock, pcrs, moduleId, indefiniteMaps } = options;
-  const { root, leaf, leafKey } = createDevelopmentNitroPki(seed);
+  const { root, leaf, leafKey } = createDevelopmentNitroPki(seed, options.enclave);
   const ofModule = { platform, moduleId, pcrs, certificate: leaf, cabundle: [root] };
   return {
     root,

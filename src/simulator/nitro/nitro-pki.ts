@@ -12,10 +12,11 @@ export interface DevelopmentNitroPki {
 
 /**
  * The NSM PKI of a seed: byte-identical in every process.
+ * @param enclave tells enclaves under one root apart
  * @throws TypeError unless `seed` is 32 bytes
  */
-export function createDevelopmentNitroPki(seed: Uint8Array): DevelopmentNitroPki {
-  const leafKey = seededKey(seed, 'p384', 'nsm-leaf');
+export function createDevelopmentNitroPki(seed: Uint8Array, enclave = ''): DevelopmentNitroPki {
+  const leafKey = seededKey(seed, 'p384', `nsm-leaf${enclave}`);
   const rootCa = {
     commonName: 'Development Nitro Enclaves Root CA',
     key: seededKey(seed, 'p384', 'nsm-root'),

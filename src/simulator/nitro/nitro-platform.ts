@@ -7,7 +7,10 @@ import { createDevelopmentNsm, type DevelopmentNsmOptions } from './development-
 import { seededBytes } from '../seeded-keys.js';
 import { appIdEvents } from '../../attester/nsm-device.js';
 
-export interface DevelopmentNitroOptions extends Pick<DevelopmentNsmOptions, 'seed' | 'clock' | 'indefiniteMaps'> {
+export interface DevelopmentNitroOptions extends Pick<
+  DevelopmentNsmOptions,
+  'seed' | 'clock' | 'enclave' | 'indefiniteMaps'
+> {
   /**
    * PCR0 and following, 48 bytes each, at most 16. Of the rest, PCR4 measures the parent instance and the others are zero.
    * All-zero PCR0 to PCR2 make a debug enclave.

@@ -5,7 +5,7 @@ import { attestationOf } from '../../attester/device-source.js';
 import { hex } from '../../lib/encoding/hex.js';
 import { bootEvents, type DevelopmentApp } from '../boot-events.js';
 import { createDevelopmentCollateralGetter, type TcbVerdict } from './tdx-collateral.js';
-import { createDevelopmentTdxPki } from './tdx-pki.js';
+import { createDevelopmentTdxPki, type DevelopmentTdxPki } from './tdx-pki.js';
 import { createDevelopmentQuoter, type TdxQuoteFormat } from './tdx-quote.js';
 import { DevelopmentTrustDomain, type TrustDomainOptions } from './trust-domain.js';
 
@@ -22,6 +22,8 @@ export interface DevelopmentTdxOptions extends TrustDomainOptions {
   readonly eventVersion?: 1 | 2;
   /** Another model of processor, 6 bytes, for which there is no collateral. */
   readonly fmspc?: Uint8Array;
+  /** In place of the seed's, for another machine under the same root. */
+  readonly pki?: DevelopmentTdxPki;
   /** `v4` by default. */
   readonly tdxQuoteFormat?: TdxQuoteFormat;
   /** TCB status and revocations in the platform's own collateral; up to date by default. */
@@ -43,7 +45,7 @@ export interface DevelopmentTdx extends EvidenceSource {
 /** @throws TypeError for a seed, image hash or identity of the wrong length. */
 export function createDevelopmentTdx(options: DevelopmentTdxOptions): DevelopmentTdx {
   const version = options.eventVersion ?? 1;
-  const pki = createDevelopmentTdxPki(options.seed, options.fmspc && { fmspc: options.fmspc });
+  const pki = options.pki ?? createDevelopmentTdxPki(options.seed, options.fmspc && { fmspc: options.fmspc });
   const domain = new DevelopmentTrustDomain(
     createDevelopmentQuoter(options.seed, pki, options.tdxQuoteFormat),
     options,

@@ -1,0 +1,87 @@
+// The KMS serves machines that it has never seen, each on a new connection.
+import { randomBytes } from 'node:crypto';
+import { readFileSync } from 'node:fs';
+import { join } from 'node:path';
+import { createSecureContext } from 'node:tls';
+import { encodeAttestation } from '../../src/attestation/wire/decode.js';
+import { stripForCertificate } from '../../src/attestation/wire/strip.js';
+import { systemRoot } from '../../src/cli/dev/bootstrap.js';
+import { attestedPair } from '../../src/cli/dev/clients.js';
+import { sparePort } from '../../src/cli/dev/free-port.js';
+import type { DevelopmentPlatform } from '../../src/cli/dev/platforms.js';
+import { proofKeysUnder } from '../../src/cli/dev/proof-keys.js';
+import { createWorkspace } from '../../src/cli/dev/workspace.js';
+import { randomP256Key } from '../../src/lib/crypto/p256.js';
+import { certificateReportData } from '../../src/lib/crypto/report-data.js';
+import { hex } from '../../src/lib/encoding/hex.js';
+import { signCsr } from '../../src/lib/x509/csr.js';
+import { print } from '../rpc/comparisons.js';
+import { connections, from, post } from '../sizing/calls.js';
+import { kmsStarter, type Listening } from '../sizing/services.js';
+import type { Bench } from './bench.js';
+import { besidePeer, type Call, type Row, startBoth } from './beside-peer.js';
+import { Hardware, PLATFORMS } from './hardware.js';
+import { signatureChecks } from './signatures.js';
+
+const CALLS = 96;
+/** The client's signature in the handshake, and those of its evidence and its machine's certificates. */
+const SIGNATURES = { tdx: { p256: 4 }, 'gcp-tdx': { p256: 6 }, nitro: { p256: 1, p384: 2 } } as const;
+const WITH_PROOF = 'KMS: keys with a proof, TDX';
+
+export async function bench(inputs: Bench): Promise<void> {
+  const { directory, draws } = inputs;
+  const ports = { kms: await sparePort(), agent: await sparePort() };
+  const workspace = createWorkspace(join(directory, 'system'), ports, Date.now() / 1000);
+  const hardware = await Hardware.start(workspace.seed);
+  const { start, system, tempCa } = await kmsStarter(workspace, hardware);
+  const services = await startBoth(inputs, start);
+  const ca = readFileSync(system.kmsCa);
+  const root = systemRoot(workspace);
+  const proofKey = proofKeysUnder(root, workspace.directory)(hex(hardware.appId));
+
+  async function getAppKey(platform: DevelopmentPlatform, hasBooted = false): Promise<Call<Listening>> {
+    const machine = hardware.machine(platform, 'booting');
+    if (hasBooted) {
+      await machine.emitEvent?.('key-provider', Buffer.from(JSON.stringify({ name: 'kms', id: root.pin })));
+      await machine.emitEvent?.('system-ready', new Uint8Array());
+    }
+    const { cert, key } = await attestedPair(machine, tempCa, hasBooted ? proofKey : null);
+    const agent = connections(createSecureContext({ ca, cert, key }), false);
+    const body = JSON.stringify({ api_version: 1, vm_config: machine.vmConfig });
+    return ({ port }, caller) => post({ ...from(caller, port), agent }, '/prpc/GetAppKey?json', body, '"k256_key"');
+  }
+
+  const anonymous = connections(createSecureContext({ ca }), false);
+  async function signCert(): Promise<Call<Listening>> {
+    const [machine, key] = [hardware.machine('tdx', 'booting'), randomP256Key(randomBytes)];
+    const attestation = encodeAttestation(stripForCertificate(await machine.attest(certificateReportData(key.spki))));
+    const subject = `${draws.name()}.example.com`;
+    const usage = { serverAuth: true, clientAuth: false, withAttestation: true, withAppInfo: false };
+    const config = { organization: null, subject, subjectAltNames: [subject], notBefore: null, notAfter: null };
+    const { csr, signature } = signCsr(key, { ...config, ...usage }, attestation);
+    const body = JSON.stringify({
+      api_version: 2,
+      csr: hex(csr),
+      signature: hex(signature),
+      vm_config: machine.vmConfig,
+    });
+    return ({ port }, caller) =>
+      post({ ...from(caller, port), agent: anonymous }, '/prpc/SignCert?json', body, 'CERTIFICATE');
+  }
+
+  const keys = (Object.keys(SIGNATURES) as (keyof typeof SIGNATURES)[]).map((platform): Row<Listening> => ({
+    name: `KMS: keys, ${PLATFORMS[platform]}`,
+    services,
+    atMost: 0.7,
+    calls: CALLS,
+    prepare: () => getAppKey(platform),
+    signatures: signatureChecks(SIGNATURES[platform]),
+  }));
+  const alone = { services: { ...services, theirs: null }, atMost: null, calls: CALLS };
+  const { ratio } = await besidePeer(inputs, [
+    { name: WITH_PROOF, ...alone, prepare: () => getAppKey('tdx', true) },
+    ...keys,
+    { name: 'KMS: SignCert', services, atMost: 1, calls: CALLS, prepare: signCert },
+  ]);
+  print({ name: `${WITH_PROOF} : without`, value: ratio(WITH_PROOF, 'KMS: keys, TDX'), atMost: null, detail: '' });
+}
