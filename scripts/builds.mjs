@@ -82,7 +82,7 @@ export const BUILDS = {
     command: 'npm run container -- --verifier',
     program: 'dstack-verifier',
     entry: 'src/bin/dstack-verifier.ts',
-    threads,
+    threads: threads.filter((module) => !module.includes('/pool/')),
     packages: [],
     files: ['openapi/verifier.json'],
   },

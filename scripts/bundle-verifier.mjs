@@ -7,6 +7,10 @@ import { licensesOf } from './third-party-licenses.mjs';
 
 const ENTRY = 'src/attestation/index';
 
+function onLog(_level, { message }) {
+  throw new Error(message);
+}
+
 /**
  * Bundles a module and everything it imports into one file for browsers. `node:crypto` and `Buffer` are replaced by the
  * files in src/lib/crypto/browser/; nothing else differs from the services.
@@ -25,9 +29,7 @@ export async function bundleForBrowsers(input, folder, format = 'es') {
       },
     },
     transform: { inject: { Buffer: ['node:buffer', 'Buffer'] }, target: 'es2022' },
-    onLog(_level, { message }) {
-      throw new Error(message);
-    },
+    onLog,
   });
   const { output } = await bundle.generate({ format, strict: format === 'cjs', codeSplitting: false });
   await bundle.close();
@@ -41,7 +43,14 @@ export async function bundleVerifier(file) {
   writeFileSync(file, await bundleForBrowsers(join(root, `${ENTRY}.ts`), dirname(file)));
 }
 
-/** The same in CommonJS, for loaders that cannot `require` an ES module, as Jest's. It goes into `cjs` below `folder`. */
+/** The same with Node's own cryptography, which is many times as fast. Its packages are among those of the other. */
+export async function bundleVerifierForNode(file) {
+  const bundle = await rolldown({ input: join(root, `${ENTRY}.ts`), platform: 'node', onLog });
+  await bundle.write({ file, codeSplitting: false });
+  await bundle.close();
+}
+
+/** The browsers' verifier in CommonJS, for loaders that cannot `require` an ES module, as Jest's. It goes into `cjs` below `folder`. */
 export async function bundleVerifierForRequire(folder) {
   const code = await bundleForBrowsers(join(root, `${ENTRY}.ts`), folder, 'cjs');
   mkdirSync(join(folder, 'cjs'), { recursive: true });

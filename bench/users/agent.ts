@@ -12,6 +12,7 @@ import { type AgentService, agentStarter } from '../sizing/services.js';
 import { type Bench, scaled } from './bench.js';
 import { besidePeer, type Pair, printGrowth, type Row, startBoth } from './beside-peer.js';
 import { Hardware, withEvents } from './hardware.js';
+import { signatureChecks } from './signatures.js';
 
 const HALF = 0.5;
 const MIN_CROWD_RATE = 0.8;
@@ -60,7 +61,10 @@ export async function bench(inputs: Bench): Promise<void> {
     );
     return [
       row(`Sign, ${algorithm}`, 1500, () => ({ algorithm, data: bytes(16, 256) }), '"signature"'),
-      row(`Verify, ${algorithm}`, 1000, () => ({ ...request, signature, public_key }), '"valid":true'),
+      {
+        ...row(`Verify, ${algorithm}`, 1000, () => ({ ...request, signature, public_key }), '"valid":true'),
+        signatures: signatureChecks({ [algorithm]: 1 }),
+      },
     ];
   };
   const bulk = (kib: number): Row<AgentService> => {

@@ -9,9 +9,9 @@ import { expectationsOf, UPSTREAM_WAY, type Way, WAYS } from '../verify-requests
 import type { Bench } from './bench.js';
 import { besidePeer, printGrowth, type Row, startBoth } from './beside-peer.js';
 import { Hardware, type Machine, PLATFORMS, withEvents } from './hardware.js';
-import { signatureChecks } from './signatures.js';
+import { signatureChecks, type SignatureCounts } from './signatures.js';
 
-const SIGNATURES: Readonly<Record<DevelopmentPlatform, Parameters<typeof signatureChecks>[0]>> = {
+const SIGNATURES: Readonly<Record<DevelopmentPlatform, SignatureCounts>> = {
   tdx: { p256: 1 },
   'gcp-tdx': { p256: 2 },
   nitro: { p384: 1 },

@@ -22,9 +22,10 @@ compile('.', '--outDir', join(here, 'dist/cjs'), ...commonJs);
 writeFileSync(join(here, 'dist/cjs/package.json'), '{"type":"commonjs"}\n');
 
 if (withVerifier) {
-  const { bundleVerifier, bundleVerifierForRequire, copyDeclarations } =
+  const { bundleVerifier, bundleVerifierForNode, bundleVerifierForRequire, copyDeclarations } =
     await import('../../scripts/bundle-verifier.mjs');
   await bundleVerifier(join(here, 'dist/verify/verify.mjs'));
+  await bundleVerifierForNode(join(here, 'dist/verify/node.mjs'));
   await bundleVerifierForRequire(join(here, 'dist/verify'));
   const declarations = join(here, 'dist/declarations');
   compile('tsconfig.verify.json', '--outDir', declarations);

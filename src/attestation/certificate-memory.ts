@@ -1,68 +1,83 @@
 import { BoundedMap } from '../lib/async/bounded-map.js';
-import { equalBytes } from '../lib/encoding/bytes.js';
+import { equalBytes, latin1 } from '../lib/encoding/bytes.js';
 import { type Certificate, parseCertificate } from '../lib/x509/certificate.js';
-import type { SignatureMemory } from '../lib/x509/path.js';
-import { isSameKey, type VerifyingKey } from '../lib/x509/verifying-key.js';
+import { parseCrl, type RevocationList } from '../lib/x509/crl.js';
 
 /** Length of the lookup key. */
 const KEY_LENGTH = 48;
-/** Number of certificates to remember; each takes about 4 KiB with its key. */
-const REMEMBERED = { capacity: 256, maxKeyLength: KEY_LENGTH };
-/** Largest certificate to remember. AWS issues none above 1 KiB, Intel none above 2 KiB. */
-const MAX_LENGTH = 4096;
+/** Each takes about 4 KiB with its key. AWS issues none above 1 KiB, Intel none above 2 KiB. */
+export const REMEMBERED_CERTIFICATES = { capacity: 256, maxLength: 4096 };
+/** A parsed list takes about three times its length. */
+export const REMEMBERED_LISTS = { capacity: 32, maxLength: 128 * 1024 };
 
-/** Trust anchors are configuration, so the whole process parses each one, and its key, only once. */
-const anchors = new BoundedMap<Certificate>({ ...REMEMBERED, capacity: 16 });
+/** Parsed objects by their exact bytes. */
+class Parsed<T extends { readonly raw: Uint8Array }> {
+  readonly #known: BoundedMap<T>;
+  readonly #maxLength: number;
+  readonly #parse: (der: Uint8Array) => T;
+
+  constructor(parse: (der: Uint8Array) => T, { capacity, maxLength }: typeof REMEMBERED_LISTS) {
+    this.#known = new BoundedMap({ capacity, maxKeyLength: KEY_LENGTH });
+    this.#maxLength = maxLength;
+    this.#parse = parse;
+  }
+
+  find(der: Uint8Array): T | null {
+    const found = this.#known.get(keyOf(der));
+    return found !== undefined && equalBytes(found.raw, der) ? found : null;
+  }
+
+  /** Parses a copy: the caller may change its bytes later, and they may be a small part of a large document. */
+  parse(der: Uint8Array): T {
+    return this.find(der) ?? this.#parse(new Uint8Array(der));
+  }
+
+  remember(parsed: T): void {
+    if (parsed.raw.length <= this.#maxLength) this.#known.set(keyOf(parsed.raw), parsed);
+  }
+}
+
+/** The end of the signature. A hit counts only when all bytes are equal. */
+function keyOf(der: Uint8Array): string {
+  return latin1(der.subarray(-KEY_LENGTH));
+}
+
+const anchors = new Parsed(parseCertificate, { ...REMEMBERED_CERTIFICATES, capacity: 16 });
 
 /**
- * Certificates by their exact bytes, each with the key that signed it. A valid signature stays valid for ever, so it is
- * checked once. Validity in time, revocation and the place in a path are not remembered: every path is checked anew.
- * Only certificates with a valid signature are kept, so nobody without an issuer's key can fill the memory.
+ * Trust anchors are configuration, so the whole process parses each one, and imports its key, only once.
+ * @throws VerificationError as `parseCertificate`
  */
-export class CertificateMemory implements SignatureMemory {
-  readonly #known = new BoundedMap<Certificate>(REMEMBERED);
-  readonly #signedBy = new WeakMap<Certificate, VerifyingKey>();
+export function parseAnchor(der: Uint8Array): Certificate {
+  const anchor = anchors.parse(der);
+  anchors.remember(anchor);
+  return anchor;
+}
 
-  /**
-   * Like `parseCertificate`, but returns the earlier result for the same bytes, with its public key already imported.
-   * @throws VerificationError as `parseCertificate`
-   */
+/**
+ * Returns the same object for the same bytes of a certificate or list, so that its key is imported and its signature is
+ * checked only once. Validity in time, revocation and the place in a path are not remembered: every path is checked anew.
+ * Callers let it remember only what leads to a trust anchor, so nobody without an issuer's key can fill the memory.
+ */
+export class CertificateMemory {
+  readonly #certificates = new Parsed(parseCertificate, REMEMBERED_CERTIFICATES);
+  readonly #lists = new Parsed(parseCrl, REMEMBERED_LISTS);
+
+  /** @throws VerificationError as `parseCertificate` */
   parse(der: Uint8Array): Certificate {
-    return find(this.#known, der) ?? find(anchors, der) ?? parseCertificate(alone(der));
+    return anchors.find(der) ?? this.#certificates.parse(der);
   }
 
-  /** The same for a trust anchor, which is remembered without a check because it is configuration. */
-  anchor(der: Uint8Array): Certificate {
-    const known = find(anchors, der);
-    if (known !== null) return known;
-    const anchor = parseCertificate(new Uint8Array(der));
-    anchors.set(keyOf(der), anchor);
-    return anchor;
+  /** @throws VerificationError as `parseCrl` */
+  parseList(der: Uint8Array): RevocationList {
+    return this.#lists.parse(der);
   }
 
-  isSignedBy(certificate: Certificate, issuerKey: VerifyingKey): boolean {
-    const known = this.#signedBy.get(certificate);
-    return known !== undefined && isSameKey(known, issuerKey);
+  remember(certificate: Certificate): void {
+    this.#certificates.remember(certificate);
   }
 
-  remember(certificate: Certificate, issuerKey: VerifyingKey): void {
-    this.#signedBy.set(certificate, issuerKey);
-    if (certificate.raw.length <= MAX_LENGTH) this.#known.set(keyOf(certificate.raw), certificate);
+  rememberList(list: RevocationList): void {
+    this.#lists.remember(list);
   }
-}
-
-/** Copies the bytes if they are part of a larger document, which would otherwise stay in memory with them. */
-function alone(der: Uint8Array): Uint8Array {
-  return der.length === der.buffer.byteLength ? der : new Uint8Array(der);
-}
-
-/** Lookup key: the end of the signature. A hit counts only when all bytes are equal. */
-function keyOf(der: Uint8Array): string {
-  const length = Math.min(der.length, KEY_LENGTH);
-  return Buffer.from(der.buffer, der.byteOffset + der.length - length, length).toString('latin1');
-}
-
-function find(certificates: BoundedMap<Certificate>, der: Uint8Array): Certificate | null {
-  const found = certificates.get(keyOf(der));
-  return found !== undefined && equalBytes(found.raw, der) ? found : null;
 }

@@ -12,7 +12,8 @@ export function recordedCertificates(text: string): CertificateFetcher {
   return {
     allows: () => true,
     async fetch(url, kind) {
-      const found = recorded.find((one) => (isOfKeyService(kind) ? one.target === targetOf(url) : one.url === url));
+      const target = isOfKeyService(kind) ? targetOf(url) : null;
+      const found = recorded.find((one) => (target === null ? one.url === url : one.target === target));
       if (found === undefined) throw new CollateralError('COLLATERAL_UNAVAILABLE', `no recorded answer for ${url}`);
       if (found.status !== 200)
         throw new CollateralError(

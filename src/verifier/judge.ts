@@ -2,8 +2,6 @@ import { ANY_TCB } from '../attestation/appraisal/policy.js';
 import type { ImageRules } from '../attestation/appraisal/known-images.js';
 import type { CertificateFetcher } from '../attestation/certificate-fetcher.js';
 import type { CollateralGetter } from '../attestation/collateral.js';
-import type { AttestationVerifier } from '../attestation/evidence/attestation-verifier.js';
-import { isSent } from '../attestation/ra-tls/sent-evidence.js';
 import type { Sources } from '../attestation/sources.js';
 import { type Inspection, inspectEvidence, type InspectOptions } from '../attestation/verdict/inspect.js';
 import { type DetailedVerdict, judgeAnswer } from '../attestation/verdict/judge-answer.js';
@@ -25,7 +23,7 @@ export interface Judge extends Engine {
   readonly sevSnpTcbRequirements: AnswerOptions['sevSnpTcbRequirements'];
   readonly references: Pick<ImageRules, 'known' | 'gcpFirmware'>;
   readonly images: NamedImages;
-  /** Evidence is read on the main thread, and bare evidence is verified there too. So senders take turns. */
+  /** Evidence is read and verified on the main thread, so senders take turns. */
   readonly inTurn: Schedule;
   readonly time: VerificationClock;
 }
@@ -46,8 +44,8 @@ const NONE: ReadonlySet<string> = new Set();
 
 /**
  * The verdict of `dstack verify`, at the present time.
- * @param sender the client whose shares pay for threads, lookups and downloads
- * @throws VerifyInputError; ServiceError as the thread pool
+ * @param sender the client whose shares pay for lookups and downloads
+ * @throws VerifyInputError
  */
 export function judgeFor(
   sender: string,
@@ -65,7 +63,7 @@ export function inspectFor(sender: string, evidence: Uint8Array, judge: Judge): 
 
 /** Runs `work` with the operator's options. */
 function inTurn<T>(sender: string, judge: Judge, work: (options: InspectOptions) => Promise<T>): Promise<T> {
-  const { roots, gpuRoots, cache, verifier, sources, sevSnpTcbRequirements, time } = judge;
+  const { roots, gpuRoots, cache, sources, sevSnpTcbRequirements, time } = judge;
   const options = {
     sevSnpTcbRequirements,
     images: {
@@ -79,7 +77,7 @@ function inTurn<T>(sender: string, judge: Judge, work: (options: InspectOptions)
       certificates: certificatesFor(sender, sources.certificates),
     },
     roots: gpuRoots,
-    engine: { roots, cache, verifier: verifierFor(sender, verifier) },
+    engine: { roots, cache },
   };
   const workNow = (): Promise<T> => work({ ...options, at: new Date(time.now() * 1000) });
   return time.judging(() => new Promise<T>((resolve) => judge.inTurn(sender, () => resolve(workNow()))));
@@ -117,16 +115,5 @@ function certificatesFor(sender: string, certificates: CertificateFetcher): Cert
     allows: (url) => certificates.allows(url),
     fetch: (url, kind) => certificates.fetch(url, kind, sender),
     judge: (url, kind, verified) => certificates.judge?.(url, kind, verified),
-  };
-}
-
-/** Evidence without a sender would count as this process's own, and have its reserved shares. */
-function verifierFor(sender: string, verifier: AttestationVerifier): AttestationVerifier {
-  return {
-    async verify(attestation, encoded) {
-      if (isSent(attestation)) return verifier.verify({ ...attestation, sender });
-      const { reportData } = attestation.stack;
-      return verifier.verify({ evidence: { kind: 'decoded', attestation }, reportData, sender }, encoded);
-    },
   };
 }

@@ -28,7 +28,7 @@ interface VerifiedImage {
   readonly files: ImageMetadata | null;
 }
 
-/** @throws VerifyInputError; ServiceError as the thread pool */
+/** @throws VerifyInputError */
 export async function upstreamVerdict(sender: string, bytes: Uint8Array, judge: Judge): Promise<UpstreamVerdict> {
   const evidence = demandingRevocationList(await inspectFor(sender, bytes, judge));
   const { refusal, confirmed } = evidence;

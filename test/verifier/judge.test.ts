@@ -9,15 +9,13 @@ import { developmentRoots } from '../../src/simulator/roots.js';
 import { vendorAnswers } from '../../src/simulator/vendor-answers.js';
 import { NamedImages } from '../../src/verifier/images/named-images.js';
 import { type Judge, judgeFor } from '../../src/verifier/judge.js';
-import { createThreadedVerifier } from '../../src/verifier/pool/threaded-verifier.js';
-import { cleanups } from '../support/cleanups.js';
 import { clock, NOW, SEED } from '../support/development-kms.js';
 import { temporaryFolder } from '../support/images/small-image.js';
 import { attestationOf, machineOn } from '../support/verifier/machines.js';
 import { VerificationClock } from '../../src/verifier/collateral/verification-clock.js';
 import { oneCheck } from '../support/verifier/one-check.js';
 
-it("charges turns and lookups to the sender, on the pool's threads and on this one", async () => {
+it('charges turns and lookups to the sender', async () => {
   const recorded = recordedSources(recordingJson(vendorAnswers(SEED, { now: NOW })));
   const [turns, lookups]: [string[], unknown[]] = [[], []];
   const certificates: CertificateFetcher = {
@@ -25,15 +23,12 @@ it("charges turns and lookups to the sender, on the pool's threads and on this o
     fetch: (url, kind, sender) => (lookups.push(sender), recorded.certificates.fetch(url, kind)),
   };
   const [roots, sources] = [developmentRoots(SEED), { ...recorded, certificates }];
-  const verifier = createThreadedVerifier({ ...sources, roots, clock });
-  cleanups.push(() => verifier.close());
   const disk = { directory: temporaryFolder(), downloadUrl: null, timeoutMs: 1 };
   const judge: Judge = {
     roots,
     gpuRoots: [],
     sources,
     cache: new VerifierCache(),
-    verifier,
     sevSnpTcbRequirements: undefined,
     references: NO_KNOWN_IMAGES,
     images: new NamedImages({ ...disk, log: SILENT, clock, peerShare: 1 }),

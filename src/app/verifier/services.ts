@@ -3,7 +3,7 @@ import { VerifierCache } from '../../attestation/evidence/verifier-cache.js';
 import type { TrustRoots } from '../../attestation/trust-roots.js';
 import { logEnvironmentProxy } from '../../http/client/route.js';
 import { HttpClient } from '../../http/client/client.js';
-import { senderTurns } from '../../lib/async/sender-turns.js';
+import { type Schedule, senderTurns } from '../../lib/async/sender-turns.js';
 import { WatchedJsonFile } from '../../lib/config/watched-json-file.js';
 import { ConfigError } from '../../lib/errors/config-error.js';
 import { whyCacheUnwritable } from '../../lib/files/why-unwritable.js';
@@ -14,7 +14,6 @@ import type { VerifierConfig } from '../../verifier/config/verifier-config.js';
 import { IMAGES_FORMAT, KnownImagesFile, NO_KNOWN_IMAGES } from '../../verifier/images/known-images-file.js';
 import { NamedImages } from '../../verifier/images/named-images.js';
 import type { Judge } from '../../verifier/judge.js';
-import { createThreadedVerifier } from '../../verifier/pool/threaded-verifier.js';
 import { VerdictMetrics } from '../../verifier/verdict-metrics.js';
 import { createCollateralSources } from '../collateral-sources.js';
 import { gpuAnswers } from './gpu-answers.js';
@@ -22,11 +21,8 @@ import { gpuAnswers } from './gpu-answers.js';
 /** Milliseconds for which the last valid list of known images stays in force when its file becomes unusable. */
 const IMAGES_GRACE_MS = 600_000;
 
-/**
- * The pause after reading a request, as a multiple of the time it took: others get half of the main thread. Ordinary
- * evidence takes turns too, so the long pause of the KMS would limit the rate of verdicts.
- */
-export const PAUSE = 1;
+/** Ordinary evidence takes a few milliseconds. After longer work, others get as much of the main thread as it took. */
+export const verifierTurns = (): Schedule => senderTurns(1, { ordinaryMs: 5 });
 
 /** Replacements for real parts, for tests and `--dev`. */
 export interface VerifierOverrides {
@@ -46,7 +42,7 @@ export interface VerifierOverrides {
 export interface VerifierServices {
   readonly judge: Judge;
   readonly verdicts: VerdictMetrics;
-  /** Loads stored collateral and starts the first thread. */
+  /** Loads stored collateral. */
   start(): Promise<void>;
   close(): Promise<void>;
   metrics(): readonly Metric[];
@@ -62,7 +58,6 @@ export function createVerifierServices(config: VerifierConfig, overrides: Verifi
   const kept = createCollateralSources(attestation, { roots, clock, log, peerShare });
   const { time } = kept;
   const sources = { collateral: kept.collateral, certificates: kept.certificates, amdKdsUrl: attestation.amdKdsUrl };
-  const verifier = createThreadedVerifier({ ...sources, roots, clock: time.now });
   const http = new HttpClient();
   const gpus = gpuAnswers(attestation, { http, environment, clock, time, gpuRoots, log });
   const images = new NamedImages({
@@ -80,21 +75,19 @@ export function createVerifierServices(config: VerifierConfig, overrides: Verifi
       gpuRoots,
       sources: { ...sources, gpus },
       cache: new VerifierCache(),
-      verifier,
       sevSnpTcbRequirements: attestation.sevSnpTcbRequirements ?? undefined,
       references: { known, gcpFirmware: config.gcpFirmware },
       images,
-      inTurn: senderTurns(PAUSE),
+      inTurn: verifierTurns(),
       time,
     },
     verdicts,
     async start() {
       await Promise.all([kept.start(), gpus.start(), warnOfUnwritableCaches(config, log)]);
-      verifier.start();
     },
     async close() {
       images.close();
-      await Promise.all([verifier.close(), kept.close(), http.close()]);
+      await Promise.all([kept.close(), http.close()]);
     },
     metrics: () => [verdicts.counter, ...kept.metrics()],
   };

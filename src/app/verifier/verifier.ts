@@ -7,7 +7,6 @@ import { createRequestHandler } from '../../http/request-handler.js';
 import { metricsUrl } from '../../http/rest/metrics-url.js';
 import { openapiUrl } from '../../http/rest/openapi-url.js';
 import { together, urls } from '../../http/rpcs.js';
-import { senderTurns } from '../../lib/async/sender-turns.js';
 import { ListenError } from '../../lib/errors/listen-error.js';
 import { appVersionHeader, buildVersion } from '../../lib/files/build-version.js';
 import { SILENT } from '../../lib/log/log.js';
@@ -15,13 +14,13 @@ import { metricsText } from '../../lib/metrics/metric.js';
 import type { VerifierConfig } from '../../verifier/config/verifier-config.js';
 import { processExposition } from '../../verifier/handlers/process-exposition.js';
 import { VERIFIER_MOUNTS, verifierService } from '../../verifier/handlers/verifier.js';
-import { createVerifierServices, PAUSE, type VerifierOverrides } from './services.js';
+import { createVerifierServices, type VerifierOverrides, verifierTurns } from './services.js';
 
-/** Milliseconds that a call has beside the download of an image: the deadline of the thread pool. */
+/** Milliseconds that a call has beside the download of an image. Several collateral services may fail in that time. */
 const VERIFY_MS = 60_000;
 
 /**
- * Starts the Verifier service. `stop` of the result also ends its threads and downloads.
+ * Starts the Verifier service. `stop` of the result also ends its downloads.
  * @throws ConfigError, CollateralError for a file that the configuration names; ListenError. Nothing is left running.
  */
 export async function startVerifier(config: VerifierConfig, overrides: VerifierOverrides = {}): Promise<Listener> {
@@ -42,7 +41,7 @@ export async function startVerifier(config: VerifierConfig, overrides: VerifierO
       audit: server.counting(auditTo(log)),
       watchShares,
       limits: { peerShare, callMs: config.imageDownloadTimeoutSecs * 1000 + VERIFY_MS },
-      inTurn: senderTurns(PAUSE),
+      inTurn: verifierTurns(),
       headers: { 'X-App-Version': appVersionHeader(build) },
     });
     await Promise.all([services.start(), loadConnectLibrary()]);

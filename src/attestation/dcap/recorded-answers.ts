@@ -1,5 +1,6 @@
+import { BoundedMap } from '../../lib/async/bounded-map.js';
 import { CollateralError } from '../../lib/errors/collateral-error.js';
-import type { CollateralGetter, CollateralRequest, QuoteCollateral } from '../collateral.js';
+import { type CollateralGetter, collateralKey, type CollateralRequest, type QuoteCollateral } from '../collateral.js';
 import { assembleCollateral, isSuccess, type PccsAnswer, pccsTargets, rootCrlLocation } from './pccs-answers.js';
 import { parseRecording, type RecordedAnswer, targetOf } from '../recording.js';
 import { chainOfHost, type HostChain, recordedChains } from './pck-answers.js';
@@ -11,9 +12,10 @@ import { chainOfHost, type HostChain, recordedChains } from './pck-answers.js';
  */
 export function recordedAnswers(text: string): CollateralGetter {
   const recorded = parseRecording(text);
+  const assembled = new BoundedMap<QuoteCollateral>({ capacity: 32, maxKeyLength: 64 });
   let chains: readonly HostChain[] | undefined;
   return {
-    getCollateral: async (request) => collateralFrom(recorded, request),
+    getCollateral: async (request) => assembled.getOrCreate(collateralKey(request), () => collateralFrom(recorded, request)),
     getPckChain: async (request) => chainOfHost((chains ??= recordedChains(recorded)), request),
   };
 }

@@ -6,7 +6,7 @@ import { publicKeyOf } from '../../lib/x509/path.js';
 import { pathConstraintsOf } from '../../lib/x509/path-constraints.js';
 import { RevocationChecker } from '../../lib/x509/revocation.js';
 import type { TimeWindow } from '../../lib/x509/time-window.js';
-import { CertificateMemory } from '../certificate-memory.js';
+import { CertificateMemory, parseAnchor } from '../certificate-memory.js';
 import type { QuoteCollateral } from '../collateral.js';
 
 /** The root with its checked revocation status, and the revocation lists for all paths under it. */
@@ -31,7 +31,7 @@ export function checkAnchor(
   now: number,
   memory = new CertificateMemory(),
 ): CheckedAnchor {
-  const certificate = memory.anchor(root);
+  const certificate = parseAnchor(root);
   if (!equalBytes(certificate.subjectRaw, certificate.issuerRaw)) {
     throw new VerificationError('ROOT_NOT_SELF_ISSUED', 'the trust anchor is not a root: it was issued by another');
   }

@@ -1,8 +1,34 @@
-import { createHash } from 'node:crypto';
+import { hash } from 'node:crypto';
 import type { RuntimeEvent, TdxEvent } from '../evidence/attestation.js';
-import { eventDigest, type EventHash, RUNTIME_EVENT_TYPE } from './runtime-event.js';
+import { type EventHash, eventPreimage, RUNTIME_EVENT_TYPE } from './runtime-event.js';
 
 const SIZES: Readonly<Record<EventHash, number>> = { sha384: 48, sha256: 32 };
+
+/** A measurement register, from zeros. Digests pass as text, because allocating their bytes costs more than hashing. */
+class Register {
+  readonly #name: EventHash;
+  /** The register's value, and room for a digest. */
+  readonly #pair: Buffer;
+
+  constructor(name: EventHash) {
+    this.#name = name;
+    this.#pair = Buffer.alloc(2 * SIZES[name]);
+  }
+
+  get value(): Uint8Array {
+    return new Uint8Array(this.#pair.subarray(0, SIZES[this.#name]));
+  }
+
+  measure(event: RuntimeEvent): void {
+    this.#pair.write(hash(this.#name, eventPreimage(event), 'binary'), SIZES[this.#name], 'binary');
+    this.#pair.write(hash(this.#name, this.#pair, 'binary'), 'binary');
+  }
+
+  /** A log may have digests of any length. */
+  extend(digest: Uint8Array): void {
+    this.#pair.write(hash(this.#name, Buffer.concat([this.value, digest]), 'binary'), 'binary');
+  }
+}
 
 /**
  * Replays run-time events into a register: from zeros, H(register ‖ digest) per event. Digests are always recomputed.
@@ -11,31 +37,30 @@ const SIZES: Readonly<Record<EventHash, number>> = { sha384: 48, sha256: 32 };
  */
 export function replayRuntimeEvents(
   events: readonly RuntimeEvent[],
-  hash: EventHash,
+  name: EventHash,
   stopAfter: string | null = null,
 ): Uint8Array {
-  let register: Uint8Array = new Uint8Array(SIZES[hash]);
+  const register = new Register(name);
   for (const event of events) {
-    register = extend(register, eventDigest(event, hash), hash);
+    register.measure(event);
     if (event.event === stopAfter) break;
   }
-  return register;
+  return register.value;
 }
 
 /** The register after all events, and after the first one called `mark` (the same when there is none), in one pass. */
 export function replayWithMark(
   events: readonly RuntimeEvent[],
-  hash: EventHash,
+  name: EventHash,
   mark: string,
 ): { readonly end: Uint8Array; readonly atMark: Uint8Array } {
-  let end: Uint8Array = new Uint8Array(SIZES[hash]);
+  const register = new Register(name);
   let atMark: Uint8Array | null = null;
   for (const event of events) {
-    end = extend(end, eventDigest(event, hash), hash);
-    if (event.event === mark) atMark ??= end;
+    register.measure(event);
+    if (event.event === mark) atMark ??= register.value;
   }
-  // Not a Buffer: results cross threads, which make plain arrays of them.
-  return { end, atMark: new Uint8Array(atMark ?? end) };
+  return { end: register.value, atMark: atMark ?? register.value };
 }
 
 /**
@@ -43,17 +68,11 @@ export function replayWithMark(
  * content; those of boot events are taken from the log (notes/attestation.md sections 2.1 and 2.2).
  */
 export function replayRtmr(events: readonly TdxEvent[], imr: number): Uint8Array {
-  let register: Uint8Array = new Uint8Array(48);
-  for (const event of events) if (event.imr === imr) register = extend(register, effectiveDigest(event), 'sha384');
-  return register;
-}
-
-/** The digest to replay: recomputed for run-time events, taken from the log for others. */
-function effectiveDigest(event: TdxEvent): Uint8Array {
-  if (event.eventType !== RUNTIME_EVENT_TYPE) return event.digest;
-  return eventDigest({ event: event.event, payload: event.eventPayload, version: event.version }, 'sha384');
-}
-
-function extend(register: Uint8Array, digest: Uint8Array, hash: EventHash): Uint8Array {
-  return createHash(hash).update(register).update(digest).digest();
+  const register = new Register('sha384');
+  for (const { imr: index, eventType, digest, event, eventPayload: payload, version } of events) {
+    if (index !== imr) continue;
+    if (eventType === RUNTIME_EVENT_TYPE) register.measure({ event, payload, version });
+    else register.extend(digest);
+  }
+  return register.value;
 }

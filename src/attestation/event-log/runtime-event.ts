@@ -1,4 +1,4 @@
-import { createHash } from 'node:crypto';
+import { hash } from 'node:crypto';
 import { hex } from '../../lib/encoding/hex.js';
 import type { RuntimeEvent, TdxEvent } from '../evidence/attestation.js';
 
@@ -12,8 +12,7 @@ export const RUNTIME_IMR = 3;
 export type EventHash = 'sha384' | 'sha256';
 
 /** Type as little-endian u32, then the colon that also separates name and payload. */
-const V1_PREFIX = Buffer.from('010000083a', 'hex');
-const COLON = Buffer.from(':');
+const V1_PREFIX = '\x01\x00\x00\x08:';
 
 /**
  * The bytes an event's digest is taken over (notes/attestation.md section 2.3). V1 concatenates without
@@ -21,7 +20,7 @@ const COLON = Buffer.from(':');
  * ECMAScript's JSON.stringify.
  */
 export function eventPreimage(event: RuntimeEvent): Uint8Array {
-  if (event.version === 1) return Buffer.concat([V1_PREFIX, Buffer.from(event.event, 'utf8'), COLON, event.payload]);
+  if (event.version === 1) return Buffer.concat([Buffer.from(`${V1_PREFIX}${event.event}:`, 'utf8'), event.payload]);
   const payload = hex(event.payload);
   return Buffer.from(
     `{"name":${JSON.stringify(event.event)},"payload":"${payload}","type":${RUNTIME_EVENT_TYPE}}`,
@@ -30,8 +29,8 @@ export function eventPreimage(event: RuntimeEvent): Uint8Array {
 }
 
 /** Digest of an event: 48 bytes for sha384, 32 for sha256. */
-export function eventDigest(event: RuntimeEvent, hash: EventHash): Uint8Array {
-  return createHash(hash).update(eventPreimage(event)).digest();
+export function eventDigest(event: RuntimeEvent, name: EventHash): Uint8Array {
+  return hash(name, eventPreimage(event), 'buffer');
 }
 
 /**

@@ -8,10 +8,9 @@ import { VerifierCache } from './verifier-cache.js';
 export interface AttestationVerifier {
   /**
    * The result's `attestation` may lack the parts that certificates omit (`stripForCertificate`).
-   * @param encoded the bytes that an `Attestation` was decoded from. They reach another thread much faster than its objects
    * @throws as `decodeSentEvidence` and `verifyAttestation`
    */
-  verify(evidence: Attestation | SentEvidence, encoded?: Uint8Array): Promise<VerifiedAttestation>;
+  verify(evidence: Attestation | SentEvidence): Promise<VerifiedAttestation>;
 }
 
 export interface AttestationVerifierOptions extends Omit<VerifyOptions, 'now' | 'sevSnp' | 'cache'> {

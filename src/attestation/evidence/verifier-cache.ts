@@ -1,5 +1,6 @@
 import { BoundedMap } from '../../lib/async/bounded-map.js';
 import { equalBytes } from '../../lib/encoding/bytes.js';
+import { isWithinAll } from '../../lib/x509/time-window.js';
 import { CertificateMemory } from '../certificate-memory.js';
 import { checkCollateral, type CheckedCollateral } from '../dcap/checked-collateral.js';
 import { collateralKey, type CollateralRequest, type QuoteCollateral, sameCollateral } from '../collateral.js';
@@ -16,14 +17,19 @@ interface Entry {
 
 /**
  * Keeps collateral with valid signatures, per kind of platform, so that only the first quote pays for verifying them.
- * Validity in time is checked again at every use. An entry is used only for identical collateral under the same root.
+ * An entry is used only for identical collateral under the same root, and at a time at which all of it is valid.
  */
 export class VerifierCache {
   /** Certificates of all platforms: a verified signature does not depend on the certificate's use. */
   readonly certificates = new CertificateMemory();
   /** Chains of quotes that carry none, by `signedReportKey`. Each is from a quote that verified. */
-  readonly pckChains = new BoundedMap<{ readonly pem: string; readonly validUntil: number }>(CHAINS_BY_REPORT);
+  readonly pckChains: BoundedMap<{ readonly pem: string; readonly validUntil: number }> | null;
   readonly #entries = new BoundedMap<Entry>(REMEMBERED);
+
+  /** @param sources with `any`, callers bring their own, and a chain that one has found must not decide for another */
+  constructor(sources: 'fixed' | 'any' = 'fixed') {
+    this.pckChains = sources === 'fixed' ? new BoundedMap(CHAINS_BY_REPORT) : null;
+  }
 
   /**
    * Like `checkCollateral`, but returns the earlier result for the same input.
@@ -37,10 +43,14 @@ export class VerifierCache {
   ): CheckedCollateral {
     const key = collateralKey(request);
     const known = this.#entries.get(key);
-    if (known !== undefined && equalBytes(known.root, options.root) && sameCollateral(known.collateral, collateral))
+    const { now } = options;
+    const isSame = known !== undefined && equalBytes(known.root, options.root) && sameCollateral(known.collateral, collateral);
+    if (isSame && [known.checked.anchor, known.checked].every(({ windows }) => isWithinAll(windows, now)))
       return known.checked;
-    const checked = checkCollateral(collateral, { root: options.root, now: options.now, memory: this.certificates });
-    this.#entries.set(key, { collateral, root: options.root, checked });
+    // Copies, since the caller may change its bytes later.
+    const [root, copy] = [new Uint8Array(options.root), structuredClone(collateral)];
+    const checked = checkCollateral(copy, { root, now, memory: this.certificates });
+    this.#entries.set(key, { collateral: copy, root, checked });
     return checked;
   }
 }

@@ -68,7 +68,7 @@ export async function verifyAttestation(
 
 export function snpOptionsOf(options: VerifyOptions): SnpOptions {
   const { now, roots, certificates = NO_CERTIFICATES, amdKdsUrl = DEFAULT_AMD_KDS_URL } = options;
-  return { ...options.sevSnp, now, roots: roots.sevSnp, certificates, kdsUrl: amdKdsUrl };
+  return { ...options.sevSnp, now, roots: roots.sevSnp, certificates, kdsUrl: amdKdsUrl, memory: options.cache.certificates };
 }
 
 /**
@@ -106,13 +106,13 @@ async function verifyWithoutChain(
   const { now, collateral, cache } = options;
   const request = pckChainRequestOf(quote);
   const key = signedReportKey(request.qeReport, request.qeReportSignature);
-  const known = cache.pckChains.get(key);
+  const known = cache.pckChains?.get(key);
   if (known !== undefined && now <= known.validUntil)
     return verifyQuoteBytes(withPckChain(quote, known.pem), options, reportData);
   checkBeforeLookup(quote, options, reportData);
   const pem = ownChain(request, (await collateral.getPckChain?.(request)) ?? null);
   const verdict = await verifyQuoteBytes(withPckChain(quote, pem), options, reportData);
-  cache.pckChains.set(key, { pem, validUntil: verdict.validUntil });
+  cache.pckChains?.set(key, { pem, validUntil: verdict.validUntil });
   return verdict;
 }
 
@@ -182,8 +182,9 @@ async function verifyGcpTdx(
 ): Promise<VerifiedAttestation> {
   const { quote, eventLog, tpmQuote } = platform;
   const domain = await verifyTdx(attestation, { kind: 'tdx', quote, eventLog }, options);
-  const { now, roots, certificates = NO_CERTIFICATES } = options;
-  const tpm = await verifyTpmQuote(tpmQuote, { now, root: roots.gcpTpm, certificates }).catch((error: unknown) => {
+  const { now, roots, certificates = NO_CERTIFICATES, cache } = options;
+  const ofTpm = { now, root: roots.gcpTpm, certificates, memory: cache.certificates };
+  const tpm = await verifyTpmQuote(tpmQuote, ofTpm).catch((error: unknown) => {
     throw withContext(error, 'failed to verify TPM quote');
   });
   if (!createHash('sha256').update(quote).digest().equals(tpm.extraData)) {

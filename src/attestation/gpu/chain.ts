@@ -5,7 +5,7 @@ import { VerificationError } from '../../lib/errors/verification-error.js';
 import type { Certificate } from '../../lib/x509/certificate.js';
 import { EXTENSION_OID } from '../../lib/x509/oids.js';
 import { type VerifiedPath, verifyPath } from '../../lib/x509/path.js';
-import type { CertificateMemory } from '../certificate-memory.js';
+import { type CertificateMemory, parseAnchor } from '../certificate-memory.js';
 
 /** Bits of the first octet of a key usage (RFC 5280 section 4.2.1.3). */
 const DIGITAL_SIGNATURE = 0x80;
@@ -39,7 +39,7 @@ export function verifyChain(ders: readonly Uint8Array[], length: number, options
   if (root === undefined)
     throw new VerificationError('GPU_CHAIN_ROOT_UNKNOWN', 'the certificate chain does not end with the trusted root');
   if (ders.length !== length) throw notExact(`${ders.length} certificates instead of ${length}`);
-  const anchor = memory.anchor(root);
+  const anchor = parseAnchor(root);
   const [leaf, ...intermediates] = ders.slice(0, -1).map((der) => memory.parse(der));
   if (leaf === undefined) throw notExact('no certificate below the root');
   const path = verifyPath({ leaf, intermediates, anchor, now, extendedKeyUsage: null, revocation: null, memory });

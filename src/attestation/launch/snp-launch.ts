@@ -1,3 +1,4 @@
+import { BoundedMap } from '../../lib/async/bounded-map.js';
 import { equalBytes } from '../../lib/encoding/bytes.js';
 import type { JsonFields } from '../../lib/encoding/json-fields.js';
 import { AppraisalError } from '../../lib/errors/appraisal-error.js';
@@ -13,6 +14,9 @@ import { parseSnpMeasurement, type SnpMachine } from './snp-document.js';
 const SNP_ACTIVE = 0x01;
 const DEBUG_SWAP = 0x20;
 
+/** By image hash and document, on which alone they depend. A document has a few thousand characters. */
+const launches = new BoundedMap<{ readonly digest: Uint8Array; readonly machine: SnpMachine }>({ capacity: 64, maxKeyLength: 16 * 1024 });
+
 /**
  * Checks that an SEV-SNP guest was launched from an OS image: computes the launch digest from the document in its VM
  * configuration and compares it with the report (notes/image-measurement.md section 4.1).
@@ -25,8 +29,12 @@ export function checkSnpLaunch(
   { hash, vmConfig }: { readonly hash: string; readonly vmConfig: string },
 ): void {
   const outer = vmConfigFields(vmConfig);
-  const { image, machine } = parseSnpMeasurement(member(outer, 'sev_snp_measurement'), hash);
-  assertMeasured('SNP_MEASUREMENT_MISMATCH', 'MEASUREMENT', snpLaunchDigest(image, machine), report.measurement);
+  const document = member(outer, 'sev_snp_measurement');
+  const { digest, machine } = launches.getOrCreate(`${hash} ${document}`, () => {
+    const described = parseSnpMeasurement(document, hash);
+    return { digest: snpLaunchDigest(described.image, described.machine), machine: described.machine };
+  });
+  assertMeasured('SNP_MEASUREMENT_MISMATCH', 'MEASUREMENT', digest, report.measurement);
   assertAllowedFeatures(machine);
   if (!equalBytes(mrConfigHostData(member(outer, 'mr_config')), report.hostData))
     throw new VerificationError('SNP_HOST_DATA_MISMATCH', 'mr_config of the VM configuration is not that of HOST_DATA');

@@ -7,7 +7,7 @@ import { isP384Key, isP384Signature, P384_SIGNATURE_BYTES } from '../../lib/x509
 import type { VerifiedPath } from '../../lib/x509/path.js';
 import { earliestEnd } from '../../lib/x509/time-window.js';
 import type { VerifyingKey } from '../../lib/x509/verifying-key.js';
-import { CertificateMemory } from '../certificate-memory.js';
+import { CertificateMemory, parseAnchor } from '../certificate-memory.js';
 import { type CoseSign1, sigStructure, splitCoseSign1 } from './cose-sign1.js';
 import { type NitroPlatform, type NsmDocument, parseNsmPayload } from './document.js';
 import { malformedDocument } from './document-cbor.js';
@@ -58,7 +58,7 @@ export function verifyNsmDocument(
   assertPlatform(document, platform);
   checkPcrs(document);
   checkFreshness(document.timestampMs, nowMs);
-  const path = verifyChain(document, memory.anchor(root), nowMs, memory);
+  const path = verifyChain(document, parseAnchor(root), nowMs, memory);
   checkSignature(sign1, path.leafKey);
   const staleAt = Math.floor((document.timestampMs + MAX_AGE_MS) / 1000);
   return { document, validUntil: Math.min(staleAt, earliestEnd(path.windows)) };

@@ -9,8 +9,7 @@ import { legacyAttestation } from './legacy-evidence.js';
 
 /** Evidence as a peer sent it, not decoded yet: that is done on a worker thread. */
 export interface SentEvidence {
-  /** `decoded` where the receiver had to read the evidence itself. */
-  readonly evidence: CertificateEvidence | { readonly kind: 'decoded'; readonly attestation: Attestation };
+  readonly evidence: CertificateEvidence;
   /** 64 bytes of report data that the evidence must be bound to. */
   readonly reportData: Uint8Array;
   /** Identifies the peer whose quota pays for look-ups; null for evidence this process asked for itself. */
@@ -27,7 +26,7 @@ export interface SentEvidence {
 export function evidenceInCertificate(
   der: Uint8Array,
   sender: string | null,
-): (SentEvidence & { readonly evidence: CertificateEvidence }) | null {
+): SentEvidence | null {
   const certificate = parseCertificate(der);
   const evidence = readEvidence(certificate);
   return evidence === null ? null : { evidence, reportData: certificateReportData(certificate.spki), sender };
@@ -44,8 +43,7 @@ export function decodeSentEvidence({ evidence, reportData }: SentEvidence): Atte
   return attestation;
 }
 
-function attestationIn(evidence: SentEvidence['evidence']): Attestation {
-  if (evidence.kind === 'decoded') return evidence.attestation;
+function attestationIn(evidence: CertificateEvidence): Attestation {
   if (evidence.kind === 'versioned') return decodeAttestation(evidence.attestation);
   return legacyAttestation(evidence.quote, evidence.eventLog);
 }

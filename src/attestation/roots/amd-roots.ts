@@ -9,8 +9,11 @@ export function amdRoot(product: SnpProduct): Uint8Array {
 
 /** The product line whose root key the certificate has; null for any other key, whatever its name. */
 export function amdProductOfRoot({ spki }: Certificate): SnpProduct | null {
-  return SNP_PRODUCTS.find((product) => equalBytes(spki, parseCertificate(amdRoot(product)).spki)) ?? null;
+  keys ??= SNP_PRODUCTS.map((product) => ({ product, key: parseCertificate(amdRoot(product)).spki }));
+  return keys.find(({ key }) => equalBytes(spki, key))?.product ?? null;
 }
+
+let keys: readonly { readonly product: SnpProduct; readonly key: Uint8Array }[] | undefined;
 
 /** RSA-4096, DER in base64, as virtee/sev has them. Their fingerprints are in notes/attestation.md section 5.6. */
 const ARKS: Readonly<Record<SnpProduct, string>> = {

@@ -1,5 +1,6 @@
 import { createHash } from 'node:crypto';
 import { equalBytes } from '../../lib/encoding/bytes.js';
+import { parseAnchor } from '../certificate-memory.js';
 import { amdProductOfRoot } from './amd-roots.js';
 import { nvidiaRoots } from './nvidia-roots.js';
 import { vendorRoots } from './vendor-roots.js';
@@ -34,6 +35,10 @@ const VENDORS: Readonly<Record<Technology, string>> = {
 /** Combinations of anchors tried for one piece of evidence. */
 const MAX_CANDIDATES = 64;
 
+let vendors: TrustRoots | undefined;
+/** Shared, so never hand these to a caller of the library. */
+const ownRoots = (): TrustRoots => (vendors ??= vendorRoots());
+
 /** A trust anchor the evidence needs. */
 export interface NeededAnchor {
   readonly technology: keyof TrustRoots;
@@ -59,7 +64,7 @@ export function readRoot(file: Uint8Array, path: string): Certificate {
     const [root, ...others] = certificates.length === 2 ? certificates.filter(issuedAll) : certificates;
     if (root === undefined || others.length > 0)
       throw new VerifyInputError('INPUT_UNREADABLE', `it has ${certificates.length} certificates`);
-    return root;
+    return parseAnchor(root.raw);
   } catch (cause) {
     if (cause instanceof DstackError)
       throw new VerifyInputError('INPUT_UNREADABLE', `${path} is not one certificate in PEM or DER`, { cause });
@@ -98,7 +103,7 @@ export function replacementWarnings(explicit: readonly ExplicitRoot[]): string[]
  * root is used.
  */
 export function candidateRoots(needed: readonly NeededAnchor[], explicit: readonly ExplicitRoot[]): TrustRoots[] {
-  let sets: TrustRoots[] = [vendorRoots()];
+  let sets: TrustRoots[] = [ownRoots()];
   for (const anchor of needed) {
     const roots = rootsFor(anchor, explicit);
     if (roots.length > 0) sets = sets.flatMap((set) => roots.map((root) => withRoot(set, anchor.technology, root)));
@@ -120,17 +125,15 @@ function withRoot(set: TrustRoots, technology: keyof TrustRoots, root: Certifica
   };
 }
 
-let vendors: TrustRoots | undefined;
-
 /** True if each anchor that the evidence needs is the vendor's own. Under any other, it need not come from hardware. */
 export function areVendorRoots(used: TrustRoots, needed: readonly NeededAnchor[]): boolean {
-  const own = (vendors ??= vendorRoots());
+  const own = ownRoots();
   return needed.every(({ technology }) => {
     if (technology === 'nitroTpm') return equalBytes(used.nitroTpm ?? own.nitroEnclave, own.nitroEnclave);
     if (technology !== 'sevSnp') return equalBytes(used[technology], own[technology]);
     const isAmds = (root: Uint8Array): boolean =>
       Object.values(own.sevSnp).some((amds) => amds !== null && equalBytes(root, amds)) ||
-      amdProductOfRoot(parseCertificate(root)) !== null;
+      amdProductOfRoot(parseAnchor(root)) !== null;
     return Object.values(used.sevSnp).every((root) => root === null || isAmds(root));
   });
 }

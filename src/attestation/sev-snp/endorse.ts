@@ -8,6 +8,7 @@ import { type RevocationList, serialKey } from '../../lib/x509/crl.js';
 import { isP384Key, isP384Signature } from '../../lib/x509/p384-signature.js';
 import { pathConstraintsOf } from '../../lib/x509/path-constraints.js';
 import { earliestEnd } from '../../lib/x509/time-window.js';
+import type { CertificateMemory } from '../certificate-memory.js';
 import { isSignedByAny } from '../chained-certificates.js';
 import { verifyEvidencePath } from '../evidence-path.js';
 import type { SnpRoots } from '../trust-roots.js';
@@ -26,6 +27,7 @@ export interface EndorseOptions {
   readonly endorsement: Endorsement;
   /** Used for what the report does not carry, before the service is asked. */
   readonly files: CertificateFile;
+  readonly memory: CertificateMemory;
 }
 
 /** Facts about the certified key that signed a report. */
@@ -101,7 +103,7 @@ async function endorseUnder(
   carried: CarriedCertificates,
   options: EndorseOptions,
 ): Promise<EndorsedSigner> {
-  const { now, service, endorsement, files } = options;
+  const { now, service, endorsement, files, memory } = options;
   if (carried.leaf === null && endorsement !== 'vcek')
     throw new CollateralError(
       'COLLATERAL_UNAVAILABLE',
@@ -115,13 +117,15 @@ async function endorseUnder(
     [carried.intermediate, ...files.certificates].find((above) => above !== null && isIssuer(above, leaf)) ??
     (await service.intermediate(product, endorsement));
   const { leafKey, windows } = verifyEvidencePath({
-    leaf,
-    intermediates: [intermediate],
+    // Those of a file come from no memory.
+    leaf: memory.parse(leaf.raw),
+    intermediates: [memory.parse(intermediate.raw)],
     anchor: root,
     now,
     extendedKeyUsage: null,
     revocation: null,
     keys: 'ec-or-rsa',
+    memory,
   });
   if (!isP384Key(leafKey))
     throw new VerificationError('PUBLIC_KEY_UNSUPPORTED', 'the amd sev-snp signing key is not on P-384');

@@ -2,10 +2,11 @@ import { isAllZero } from '../../lib/encoding/bytes.js';
 import { hex } from '../../lib/encoding/hex.js';
 import { CollateralError } from '../../lib/errors/collateral-error.js';
 import { VerificationError } from '../../lib/errors/verification-error.js';
-import { type Certificate, parseCertificate } from '../../lib/x509/certificate.js';
-import { parseCrl, type RevocationList } from '../../lib/x509/crl.js';
+import type { Certificate } from '../../lib/x509/certificate.js';
+import type { RevocationList } from '../../lib/x509/crl.js';
 import { parsePemChain } from '../../lib/x509/pem.js';
 import type { CertificateFetcher, CertificateSourceKind } from '../certificate-fetcher.js';
+import { CertificateMemory } from '../certificate-memory.js';
 import { isSignedByAny, vouchedFor } from '../chained-certificates.js';
 import { type Endorsement, readCertificate } from './certificates.js';
 import { hardwareId, type SnpProduct, tcbOf } from './product.js';
@@ -20,6 +21,7 @@ const MAX_CHAIN = 4;
 export class KeyService {
   readonly #base: string;
   readonly #fetcher: CertificateFetcher;
+  readonly #memory: CertificateMemory;
   /** Answers since the last call of `judge`. */
   readonly #fetched: {
     readonly url: string;
@@ -29,9 +31,10 @@ export class KeyService {
   readonly #lists: { readonly url: string; readonly list: RevocationList }[] = [];
 
   /** @param base URL up to and including `/vcek/v1`, with or without a slash at its end */
-  constructor(base: string, fetcher: CertificateFetcher) {
+  constructor(base: string, fetcher: CertificateFetcher, memory = new CertificateMemory()) {
     this.#base = base.replace(/\/+$/, '');
     this.#fetcher = fetcher;
+    this.#memory = memory;
   }
 
   /**
@@ -40,7 +43,7 @@ export class KeyService {
    */
   async intermediate(product: SnpProduct, endorsement: Endorsement): Promise<Certificate> {
     return this.#fetch(`${this.#baseOf(endorsement)}/${product}/cert_chain`, 'amd-chain', (body) =>
-      parseCertificate(parsePemChain(Buffer.from(body).toString('latin1'), MAX_CHAIN)[0]),
+      this.#memory.parse(parsePemChain(Buffer.from(body).toString('latin1'), MAX_CHAIN)[0]),
     );
   }
 
@@ -60,14 +63,14 @@ export class KeyService {
       );
     const { fmc, bootLoader, tee, snp, microcode } = tcbOf(product, reportedTcb);
     const levels = `${fmc === null ? '' : `fmcSPL=${fmc}&`}blSPL=${bootLoader}&teeSPL=${tee}&snpSPL=${snp}&ucodeSPL=${microcode}`;
-    return this.#fetch(`${this.#base}/${product}/${hex(chip)}?${levels}`, 'amd-vcek', readCertificate);
+    return this.#fetch(`${this.#base}/${product}/${hex(chip)}?${levels}`, 'amd-vcek', (body) => readCertificate(body, this.#memory));
   }
 
   /** The revocation list of a product line, not yet trusted; null when it is unavailable or unreadable. */
   async revocationList(product: SnpProduct, endorsement: Endorsement): Promise<RevocationList | null> {
     const url = `${this.#baseOf(endorsement)}/${product}/crl`;
     try {
-      const list = parseCrl(await this.#fetcher.fetch(url, 'amd-crl'));
+      const list = this.#memory.parseList(await this.#fetcher.fetch(url, 'amd-crl'));
       this.#lists.push({ url, list });
       return list;
     } catch (error) {
@@ -81,8 +84,11 @@ export class KeyService {
    * @param carried an intermediate that came with the report
    */
   judge(root: Certificate, carried: Certificate | null): void {
-    for (const { url, list } of this.#lists.splice(0))
-      this.#fetcher.judge?.(url, 'amd-crl', isSignedByAny([root], list));
+    for (const { url, list } of this.#lists.splice(0)) {
+      const isGenuine = isSignedByAny([root], list);
+      if (isGenuine) this.#memory.rememberList(list);
+      this.#fetcher.judge?.(url, 'amd-crl', isGenuine);
+    }
     const answers = this.#fetched.splice(0);
     if (this.#fetcher.judge === undefined || answers.length === 0) return;
     const vouched = vouchedFor(root, [

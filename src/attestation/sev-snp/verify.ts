@@ -2,6 +2,7 @@ import { AppraisalError } from '../../lib/errors/appraisal-error.js';
 import { VerificationError } from '../../lib/errors/verification-error.js';
 import type { CertificateFile } from '../../lib/x509/certificate-file.js';
 import type { CertificateFetcher } from '../certificate-fetcher.js';
+import { CertificateMemory } from '../certificate-memory.js';
 import type { SnpRoots } from '../trust-roots.js';
 import { carriedCertificates, type Endorsement } from './certificates.js';
 import { type EndorsedSigner, endorseSigner } from './endorse.js';
@@ -25,6 +26,7 @@ export interface SnpOptions extends SnpInputs {
   readonly certificates: CertificateFetcher;
   /** Base address of AMD's Key Distribution Service. */
   readonly kdsUrl: string;
+  readonly memory?: CertificateMemory;
 }
 
 /** Facts of a report found genuine. */
@@ -46,17 +48,18 @@ const SIGNING_KEYS: Readonly<Record<number, Endorsement>> = { 0: 'vcek', 1: 'vle
 export async function verifySnpReport(
   report: SnpReport,
   chain: readonly Uint8Array[],
-  { now, roots, certificates, kdsUrl, files = NO_AMD_FILES, requirements = null }: SnpOptions,
+  { now, roots, certificates, kdsUrl, files = NO_AMD_FILES, requirements = null, memory = new CertificateMemory() }: SnpOptions,
 ): Promise<SnpVerdict> {
   const endorsement = endorsementOf(report);
   checkGuestPolicy(report);
-  const service = new KeyService(kdsUrl, certificates);
-  const signer = await endorseSigner(report, carriedCertificates(chain, endorsement), {
+  const service = new KeyService(kdsUrl, certificates, memory);
+  const signer = await endorseSigner(report, carriedCertificates(chain, endorsement, memory), {
     now,
     roots,
     service,
     endorsement,
     files,
+    memory,
   });
   if (isDebugGuest(report)) throw new AppraisalError('DEBUG_MODE', 'the amd sev-snp guest may be debugged by its host');
   return { ...judgeFirmware(report, requirements), ...signer };

@@ -1,13 +1,14 @@
 import { equalBytes } from '../../lib/encoding/bytes.js';
 import { VerificationError } from '../../lib/errors/verification-error.js';
-import { type Certificate, parseCertificate } from '../../lib/x509/certificate.js';
-import { parseCrl, type RevocationList } from '../../lib/x509/crl.js';
+import type { Certificate } from '../../lib/x509/certificate.js';
+import type { RevocationList } from '../../lib/x509/crl.js';
 import { pathConstraintsOf } from '../../lib/x509/path-constraints.js';
 import { publicKeyOf } from '../../lib/x509/path.js';
 import { issuerCertificateUrl, revocationListUrl } from '../../lib/x509/aia-urls.js';
 import { RevocationChecker } from '../../lib/x509/revocation.js';
 import type { TimeWindow } from '../../lib/x509/time-window.js';
 import { allowedUrl, type CertificateFetcher } from '../certificate-fetcher.js';
+import { CertificateMemory, parseAnchor } from '../certificate-memory.js';
 import { isSignedByAny, vouchedFor } from '../chained-certificates.js';
 import { notUnderRoot, verifyEvidencePath } from '../evidence-path.js';
 
@@ -22,18 +23,20 @@ const MAX_INTERMEDIATES = 4;
  */
 class Published {
   readonly #fetcher: CertificateFetcher;
+  readonly #memory: CertificateMemory;
   readonly #certificates = new Map<string, Certificate>();
   readonly #lists = new Map<string, RevocationList>();
 
-  constructor(fetcher: CertificateFetcher) {
+  constructor(fetcher: CertificateFetcher, memory: CertificateMemory) {
     this.#fetcher = fetcher;
+    this.#memory = memory;
   }
 
   /** @throws VerificationError TPM_AK_URL_REFUSED, CERTIFICATE_…; CollateralError */
   async certificate(url: string): Promise<Certificate> {
     const known = this.#certificates.get(url);
     if (known !== undefined) return known;
-    const certificate = parseCertificate(await this.#fetcher.fetch(allowedUrl(this.#fetcher, url), 'certificate'));
+    const certificate = this.#memory.parse(await this.#fetcher.fetch(allowedUrl(this.#fetcher, url), 'certificate'));
     this.#certificates.set(url, certificate);
     return certificate;
   }
@@ -42,7 +45,7 @@ class Published {
   async list(url: string): Promise<RevocationList> {
     const known = this.#lists.get(url);
     if (known !== undefined) return known;
-    const list = parseCrl(await this.#fetcher.fetch(allowedUrl(this.#fetcher, url), 'crl'));
+    const list = this.#memory.parseList(await this.#fetcher.fetch(allowedUrl(this.#fetcher, url), 'crl'));
     this.#lists.set(url, list);
     return list;
   }
@@ -52,11 +55,14 @@ class Published {
    * revocation list is genuine also when it revokes the leaf, and a forged leaf does not discredit the lists it names.
    */
   judge(anchor: Certificate): void {
-    if (this.#fetcher.judge === undefined) return;
     const vouched = vouchedFor(anchor, [...this.#certificates.values()]);
     for (const [url, certificate] of this.#certificates)
-      this.#fetcher.judge(url, 'certificate', vouched.has(certificate));
-    for (const [url, list] of this.#lists) this.#fetcher.judge(url, 'crl', isSignedByAny(vouched, list));
+      this.#fetcher.judge?.(url, 'certificate', vouched.has(certificate));
+    for (const [url, list] of this.#lists) {
+      const isGenuine = isSignedByAny(vouched, list);
+      if (isGenuine) this.#memory.rememberList(list);
+      this.#fetcher.judge?.(url, 'crl', isGenuine);
+    }
   }
 }
 
@@ -66,6 +72,7 @@ export interface AkChainOptions {
   /** DER certificate. */
   readonly root: Uint8Array;
   readonly certificates: CertificateFetcher;
+  readonly memory?: CertificateMemory;
 }
 
 /**
@@ -78,12 +85,12 @@ export interface AkChainOptions {
  */
 export async function verifyAkChain(
   leaf: Certificate,
-  { now, root, certificates }: AkChainOptions,
+  { now, root, certificates, memory = new CertificateMemory() }: AkChainOptions,
 ): Promise<readonly TimeWindow[]> {
-  const anchor = parseCertificate(root);
-  const published = new Published(certificates);
+  const anchor = parseAnchor(root);
+  const published = new Published(certificates, memory);
   try {
-    return await checkChain(leaf, { now, anchor, published });
+    return await checkChain(leaf, { now, anchor, published, memory });
   } finally {
     published.judge(anchor);
   }
@@ -93,9 +100,10 @@ interface ChainContext {
   readonly now: number;
   readonly anchor: Certificate;
   readonly published: Published;
+  readonly memory: CertificateMemory;
 }
 
-async function checkChain(leaf: Certificate, { now, anchor, published }: ChainContext): Promise<readonly TimeWindow[]> {
+async function checkChain(leaf: Certificate, { now, anchor, published, memory }: ChainContext): Promise<readonly TimeWindow[]> {
   const intermediates = await issuersOf(leaf, anchor, published);
   if (!equalBytes((intermediates.at(-1) ?? leaf).issuerRaw, anchor.subjectRaw)) throw notUnderRoot();
   const lists: RevocationList[] = [];
@@ -104,7 +112,7 @@ async function checkChain(leaf: Certificate, { now, anchor, published }: ChainCo
     if (url !== null) lists.push(await published.list(url));
   }
   const revocation = new RevocationChecker(lists, 'allowed-without-distribution-point');
-  const path = { leaf, intermediates, anchor, now, extendedKeyUsage: EKU_VTPM, keys: 'ec-or-rsa' } as const;
+  const path = { leaf, intermediates, anchor, now, extendedKeyUsage: EKU_VTPM, keys: 'ec-or-rsa', memory } as const;
   const issuer = { key: publicKeyOf(anchor, 'ec-or-rsa'), maySignCrls: true };
   let rootWindow: TimeWindow;
   try {

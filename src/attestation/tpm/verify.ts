@@ -33,7 +33,7 @@ export async function verifyTpmQuote(quote: TpmQuote, options: AkChainOptions): 
   const attest = parseTpmAttest(quote.message);
   const pcrs = checkedPcrs(attest, quote.pcrValues);
   checkFirmwareLog(quote.eventLog, pcrs);
-  const akCert = parseCertificate(quote.akCert);
+  const akCert = options.memory?.parse(quote.akCert) ?? parseCertificate(quote.akCert);
   checkTpmSignature(akKey(akCert), quote.message, quote.signature);
   const windows = await verifyAkChain(akCert, options);
   return {

@@ -3,7 +3,6 @@ import { judgeDocument, judgeQuote, judgeReport } from '../appraisal/bare.js';
 import type { LaunchEvidence } from '../appraisal/image.js';
 import type { AppraisalPolicy } from '../appraisal/policy.js';
 import type { Attestation, PlatformEvidence, RuntimeEvent } from '../evidence/attestation.js';
-import type { AttestationVerifier } from '../evidence/attestation-verifier.js';
 import type { AppInfo } from '../../lib/x509/app-info-extension.js';
 import { measuredEvents } from '../evidence/measured-events.js';
 import { appInfo, rawDeviceId } from '../evidence/measurements.js';
@@ -16,7 +15,6 @@ import { verifyNsmDocument } from '../nitro/verify.js';
 import { legacyAttestation } from '../ra-tls/legacy-evidence.js';
 import { carriedCertificates } from '../sev-snp/certificates.js';
 import type { VerifiedAttestation } from '../evidence/verified.js';
-import { judgeFirmware } from '../sev-snp/firmware.js';
 import { parseSnpReport } from '../sev-snp/report.js';
 import { verifySnpReport } from '../sev-snp/verify.js';
 import { parseQuote, type Quote } from '../tdx/quote.js';
@@ -61,19 +59,18 @@ export interface Confirmed {
 
 /**
  * Decodes evidence of any kind.
- * @param verifier verifies attestations in place of this thread
  * @throws VerificationError
  */
-export function examine({ kind, bytes, log }: Evidence, verifier: AttestationVerifier | null = null): Examination {
+export function examine({ kind, bytes, log }: Evidence): Examination {
   switch (kind) {
     case 'quote':
-      return log === null ? examineQuote(parseQuote(bytes)) : examineAttestation(withLog(bytes, log), verifier);
+      return log === null ? examineQuote(parseQuote(bytes)) : examineAttestation(withLog(bytes, log));
     case 'snp-report':
       return examineReport(bytes);
     case 'nsm-document':
       return examineDocument(bytes);
     case 'attestation':
-      return examineAttestation(decodeAttestation(bytes), verifier, bytes);
+      return examineAttestation(decodeAttestation(bytes));
   }
 }
 
@@ -140,9 +137,9 @@ function examineDocument(bytes: Uint8Array): Examination {
   const technology = platform === 'nitro-enclave' ? 'nitroEnclave' : 'nitroTpm';
   return {
     anchors: [{ technology, certificates: () => [document.certificate, ...document.cabundle] }],
-    verify: async ({ now, roots }) => ({
+    verify: async ({ now, roots, cache }) => ({
       claims: documentClaims(
-        verifyNsmDocument(bytes, { nowMs: now * 1000, root: nitroRoot(roots, platform), platform }),
+        verifyNsmDocument(bytes, { nowMs: now * 1000, root: nitroRoot(roots, platform), platform, memory: cache.certificates }),
       ),
       reportData: document.userData,
       ...BARE,
@@ -155,16 +152,11 @@ function examineDocument(bytes: Uint8Array): Examination {
 
 function examineAttestation(
   attestation: Attestation,
-  verifier: AttestationVerifier | null,
-  encoded?: Uint8Array,
 ): Examination {
   return {
     anchors: anchorsOf(attestation.platform),
     verify: async (options) => {
-      const verified =
-        verifier === null
-          ? await verifyAttestation(attestation, options)
-          : withMinimum(await verifier.verify(attestation, encoded), options);
+      const verified = await verifyAttestation(attestation, options);
       const info = appInfo(verified, { view: 'runtime' });
       return {
         claims: attestationClaims(verified, info),
@@ -181,14 +173,6 @@ function examineAttestation(
       };
     },
   };
-}
-
-/** A verifier knows no minimum TCB for SEV-SNP. */
-function withMinimum(verified: VerifiedAttestation, { sevSnp }: VerifyOptions): VerifiedAttestation {
-  const { platform } = verified;
-  if (platform.kind !== 'sev-snp') return verified;
-  const { tcbStatus, tcbProblem } = judgeFirmware(platform.report, sevSnp?.requirements ?? null);
-  return { ...verified, tcbStatus, platform: { ...platform, tcbProblem } };
 }
 
 function anchorsOf(platform: PlatformEvidence): readonly NeededAnchor[] {

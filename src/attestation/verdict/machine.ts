@@ -12,6 +12,9 @@ import type { ExpectedGpus } from './options.js';
 import type { Request } from './request.js';
 import type { Check } from './verdict.js';
 
+/** Serves all verdicts of the library, the command and the page. */
+const SHARED_CACHE = new VerifierCache('any');
+
 /**
  * Verifies the evidence of one machine, and compares it with what is expected.
  * @param gpus evidence of GPUs that the machine must vouch for
@@ -38,9 +41,9 @@ async function verifyUnderAny(
   evidence: Evidence,
   { explicit, engine, now, sources, sevSnp }: Request,
 ): Promise<Verified> {
-  const { anchors, verify } = examine(evidence, engine?.verifier ?? null);
+  const { anchors, verify } = examine(evidence);
   const { collateral, certificates, amdKdsUrl = DEFAULT_AMD_KDS_URL } = sources;
-  const options = { now, collateral, certificates, amdKdsUrl, sevSnp, cache: engine?.cache ?? new VerifierCache() };
+  const options = { now, collateral, certificates, amdKdsUrl, sevSnp, cache: engine?.cache ?? SHARED_CACHE };
   const errors: unknown[] = [];
   for (const roots of engine === null ? candidateRoots(anchors, explicit) : [engine.roots]) {
     try {

@@ -2,7 +2,6 @@ import { readOrThrow } from '../../lib/errors/format-error.js';
 import { VerifyInputError } from '../../lib/errors/verify-input-error.js';
 import { type ImageRules, NO_KNOWN_IMAGES } from '../appraisal/known-images.js';
 import { ANY_MEASUREMENT, type AppraisalPolicy, STRICT_POLICY } from '../appraisal/policy.js';
-import type { AttestationVerifier } from '../evidence/attestation-verifier.js';
 import type { VerifierCache } from '../evidence/verifier-cache.js';
 import { assignRoots, type ExplicitRoot, readRoot } from '../roots/given-roots.js';
 import { readAmdFiles } from '../sev-snp/given-files.js';
@@ -16,13 +15,10 @@ import { type ExpectedBytes, readExpected } from './expected-values.js';
 import type { InputNames } from './input-names.js';
 import type { ExpectedGpus, JudgeOptions, TcbPolicy } from './options.js';
 
-/** The roots, caches and threads that a service keeps between verdicts. */
+/** The roots and caches that a service keeps between verdicts. */
 export interface Engine {
   readonly roots: TrustRoots;
-  /** For bare quotes, reports and documents. */
   readonly cache: VerifierCache;
-  /** For attestations. It must trust the same roots. */
-  readonly verifier: AttestationVerifier;
 }
 
 /** The library's options, and those of the command, the page and the service. */

@@ -1,3 +1,4 @@
+import { perObject } from '../../lib/async/per-object.js';
 import { hex } from '../../lib/encoding/hex.js';
 import { isAcpiData } from '../event-log/ccel.js';
 import { eventDigest, eventPreimage, RUNTIME_EVENT_TYPE, RUNTIME_IMR } from '../event-log/runtime-event.js';
@@ -13,26 +14,30 @@ const EMPTY = new Uint8Array();
 export function stripForCertificate(attestation: Attestation): Attestation {
   const { platform } = attestation;
   if (platform.kind !== 'tdx' && platform.kind !== 'gcp-tdx') return attestation;
-  const keepAcpi = platform.kind === 'tdx';
-  const eventLog: TdxEvent[] = [];
-  for (const event of platform.eventLog) {
-    if (event.imr === RUNTIME_IMR) eventLog.push(stripEvent(event));
-    else if (keepAcpi && isAcpiData(event)) eventLog.push(event);
-  }
+  const eventLog = platform.kind === 'tdx' ? withAcpiData(platform.eventLog) : withoutAcpiData(platform.eventLog);
   return { ...attestation, platform: { ...platform, eventLog } };
 }
+
+/** The same log gives the same list, whose encoding is then kept too. */
+const withAcpiData = perObject((events: readonly TdxEvent[]): readonly TdxEvent[] =>
+  events.flatMap((event) => (event.imr === RUNTIME_IMR ? stripEvent(event) : isAcpiData(event) ? event : [])),
+);
+
+const withoutAcpiData = perObject((events: readonly TdxEvent[]): readonly TdxEvent[] =>
+  events.filter(({ imr }) => imr === RUNTIME_IMR).map(stripEvent),
+);
 
 /**
  * The `event_log` of GetQuote: every event, boot events without payload (except the ACPI DATA markers), V2 events with
  * their preimage (notes/attestation.md section 2.6). Every event has its digest, from which the published SDKs replay the
  * registers.
  */
-export function stripForQuoteAnswer(events: readonly TdxEvent[]): TdxEvent[] {
-  return events.map((event) => {
+export const stripForQuoteAnswer = perObject((events: readonly TdxEvent[]): readonly TdxEvent[] =>
+  events.map((event) => {
     if (event.eventType === RUNTIME_EVENT_TYPE) return completed(event);
     return isAcpiData(event) ? event : stripEvent(event);
-  });
-}
+  }),
+);
 
 function stripEvent(event: TdxEvent): TdxEvent {
   return event.eventType === RUNTIME_EVENT_TYPE ? { ...event, digest: EMPTY } : { ...event, eventPayload: EMPTY };

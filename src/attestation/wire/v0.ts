@@ -1,3 +1,4 @@
+import { perObject } from '../../lib/async/per-object.js';
 import { REPORT_DATA_LENGTH } from '../../lib/crypto/report-data.js';
 import { ScaleError, ScaleReader } from '../../lib/encoding/scale.js';
 import { ScaleWriter } from '../../lib/encoding/scale-write.js';
@@ -48,8 +49,7 @@ export function decodeV0(input: Uint8Array): Attestation {
 export function encodeV0({ platform, stack }: Attestation): Uint8Array {
   const out = new ScaleWriter().u8(0).u8(KINDS.indexOf(platform.kind));
   writePlatform(out, platform);
-  out.vector(stack.runtimeEvents, (writer, event) => writer.string(event.event).bytes(event.payload));
-  return out.raw(stack.reportData).string(stack.config).finish();
+  return out.raw(encodedEvents(stack.runtimeEvents)).raw(stack.reportData).string(stack.config).finish();
 }
 
 /** False for V2 events, preimages and pod payloads, which V0 cannot represent. */
@@ -151,10 +151,21 @@ function writeTdx(
   out: ScaleWriter,
   { quote, eventLog }: { readonly quote: Uint8Array; readonly eventLog: readonly TdxEvent[] },
 ): void {
-  out.bytes(quote).vector(eventLog, (writer, event) => {
-    writer.u32(event.imr).u32(event.eventType).bytes(event.digest).string(event.event).bytes(event.eventPayload);
-  });
+  out.bytes(quote).raw(encodedLog(eventLog));
 }
+
+/** These two are kept for as long as their lists, which stay the same from one event to the next. */
+const encodedLog = perObject((events: readonly TdxEvent[]): Uint8Array =>
+  new ScaleWriter()
+    .vector(events, (out, event) => {
+      out.u32(event.imr).u32(event.eventType).bytes(event.digest).string(event.event).bytes(event.eventPayload);
+    })
+    .view(),
+);
+
+const encodedEvents = perObject((events: readonly RuntimeEvent[]): Uint8Array =>
+  new ScaleWriter().vector(events, (out, event) => out.string(event.event).bytes(event.payload)).view(),
+);
 
 function writeTpmQuote(out: ScaleWriter, quote: TpmQuote): void {
   out.bytes(quote.message).bytes(quote.signature);

@@ -46,7 +46,7 @@ function writePlatform(out: MsgpackWriter, platform: PlatformEvidence): void {
   }
 }
 
-/** Kept for as long as the log: recorded evidence has the same one in every answer. */
+/** This and `runtimeEvents` are kept for as long as their lists, which stay the same from one event to the next. */
 const tdxEvents = perObject((events: readonly TdxEvent[]): Uint8Array => {
   const out = new MsgpackWriter().array(events.length);
   for (const event of events) {
@@ -76,13 +76,13 @@ function writeStack(out: MsgpackWriter, stack: StackEvidence): void {
     .map(stack.reportDataPayload === null ? 3 : 4)
     .text('report_data')
     .intArray(stack.reportData);
-  writeRuntimeEvents(out, stack.runtimeEvents);
+  out.text('runtime_events').raw(runtimeEvents(stack.runtimeEvents));
   out.text('config').text(stack.config);
   if (stack.reportDataPayload !== null) out.text('report_data_payload').text(stack.reportDataPayload);
 }
 
-function writeRuntimeEvents(out: MsgpackWriter, events: readonly RuntimeEvent[]): void {
-  out.text('runtime_events').array(events.length);
+const runtimeEvents = perObject((events: readonly RuntimeEvent[]): Uint8Array => {
+  const out = new MsgpackWriter().array(events.length);
   for (const event of events) {
     out
       .map(event.version === 2 ? 3 : 2)
@@ -92,4 +92,5 @@ function writeRuntimeEvents(out: MsgpackWriter, events: readonly RuntimeEvent[])
       .bin(event.payload);
     if (event.version === 2) out.text('version').uint(2);
   }
-}
+  return out.finish();
+});

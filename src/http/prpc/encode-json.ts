@@ -1,6 +1,5 @@
 import type { DescMessage, MessageInitShape } from '@bufbuild/protobuf';
 import { perObject } from '../../lib/async/per-object.js';
-import { hex } from '../../lib/encoding/hex.js';
 import { escapeUnit } from '../../lib/encoding/printable.js';
 import { type IntegerKind, type PrpcField, prpcFields, type ScalarKind } from './field-shape.js';
 import { INTEGER_RANGES } from './json-scalar.js';
@@ -100,7 +99,8 @@ function scalarEncoder(kind: ScalarKind, name: string): EncodeValue {
     case 'bytes':
       return (value) => {
         if (!(value instanceof Uint8Array)) throw new TypeError(`prpc: ${name} is not bytes`);
-        return `"${hex(value)}"`;
+        // On long evidence, this takes a third of the time of `toHex`.
+        return `"${Buffer.from(value.buffer, value.byteOffset, value.length).toString('hex')}"`;
       };
     case 'bool':
       return (value) => {

@@ -3,13 +3,19 @@ import { FairLanes } from './fair-lanes.js';
 /** Runs `work` when it is the sender's turn. `work` must not throw. */
 export type Schedule = (sender: string, work: () => void) => void;
 
+interface TurnOptions {
+  /** A piece that takes less than this causes no pause. */
+  readonly ordinaryMs?: number;
+  /** Monotonic time in milliseconds. */
+  readonly now?: () => number;
+}
+
 /**
  * Runs expensive work that anybody can send one piece at a time, alternating between senders. So a burst from one
  * sender delays nobody else. A single piece runs at once.
  * @param rest the pause after each piece, as a multiple of the time it took; 0 for one turn of the event loop
- * @param now monotonic time in milliseconds
  */
-export function senderTurns(rest: number, now: () => number = () => performance.now()): Schedule {
+export function senderTurns(rest: number, { ordinaryMs = 0, now = () => performance.now() }: TurnOptions = {}): Schedule {
   const lanes = new FairLanes<() => void>();
   let working = false;
   const next = (): void => {
@@ -27,7 +33,8 @@ export function senderTurns(rest: number, now: () => number = () => performance.
     }
   };
   const pauseAfter = (from: number): void => {
-    const pause = rest * (now() - from);
+    const took = now() - from;
+    const pause = took < ordinaryMs ? 0 : rest * took;
     if (pause < 1) setImmediate(next);
     else setTimeout(next, pause);
   };

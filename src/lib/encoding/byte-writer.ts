@@ -34,6 +34,13 @@ export class ByteWriter {
     return this;
   }
 
+  /** For the names of fields, which this loop writes faster than a call of `Buffer` does. */
+  protected ascii(text: string): this {
+    this.reserve(text.length);
+    for (let at = 0; at < text.length; at++) this.out[this.length++] = text.charCodeAt(at);
+    return this;
+  }
+
   /** Makes room for `more` bytes, which may replace `out`. */
   protected reserve(more: number): void {
     if (this.length + more <= this.out.length) return;
@@ -42,3 +49,5 @@ export class ByteWriter {
     this.out = grown;
   }
 }
+
+export const isShortAscii = (text: string): boolean => text.length < 32 && /^[ -~]*$/.test(text);

@@ -2,7 +2,7 @@ import { FormatError } from '../errors/format-error.js';
 
 /** Lower case, two digits a byte, without `0x`. */
 export function hex(bytes: Uint8Array): string {
-  return Buffer.from(bytes.buffer, bytes.byteOffset, bytes.byteLength).toString('hex');
+  return bytes.toHex();
 }
 
 /** Bytes of hex text of either case, without `0x`; null for any other text. */

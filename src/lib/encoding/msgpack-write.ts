@@ -1,4 +1,4 @@
-import { ByteWriter } from './byte-writer.js';
+import { ByteWriter, isShortAscii } from './byte-writer.js';
 
 /**
  * Writes MessagePack with the shortest encoding of every length and integer, as in recorded attestations
@@ -17,6 +17,7 @@ export class MsgpackWriter extends ByteWriter {
   }
 
   text(value: string): this {
+    if (isShortAscii(value)) return this.byte(0xa0 | value.length).ascii(value);
     const size = Buffer.byteLength(value);
     return (size < 32 ? this.byte(0xa0 | size) : this.#lengthHeader(0xd9, size)).utf8(value, size);
   }

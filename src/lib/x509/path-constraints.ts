@@ -1,3 +1,4 @@
+import { perObject } from '../async/per-object.js';
 import { children, DerError, oidText, readDer, TAG } from '../encoding/der.js';
 import { VerificationError } from '../errors/verification-error.js';
 import type { Certificate } from './certificate.js';
@@ -31,7 +32,7 @@ export interface PathConstraints {
  * an application has them, and only a check that vouches for names is concerned.
  * @throws VerificationError CRITICAL_EXTENSION_UNKNOWN, EXTENSION_MALFORMED
  */
-export function pathConstraintsOf(certificate: Certificate): PathConstraints {
+export const pathConstraintsOf = perObject((certificate: Certificate): PathConstraints => {
   for (const [oid, { critical }] of certificate.extensions) {
     if (critical && !UNDERSTOOD.has(oid)) {
       throw new VerificationError('CRITICAL_EXTENSION_UNKNOWN', `certificate extension ${oid} is not understood`);
@@ -51,7 +52,7 @@ export function pathConstraintsOf(certificate: Certificate): PathConstraints {
     if (!(cause instanceof DerError)) throw cause;
     throw new VerificationError('EXTENSION_MALFORMED', 'a certificate extension is malformed', { cause });
   }
-}
+});
 
 function readBasicConstraints(value: Uint8Array | null): { isCa: boolean; pathLength: number | null } {
   const fields = value === null ? [] : children(readDer(value, TAG.sequence), 2);

@@ -17,12 +17,6 @@ const MAX_INTERMEDIATES = 6;
 /** Certificates examined before giving up: far above any honest chain, far below what an attacker could build. */
 const MAX_STEPS = 64;
 
-/** Cache of verified certificate signatures. It says nothing else about a certificate, and nothing about time. */
-export interface SignatureMemory {
-  isSignedBy(certificate: Certificate, issuerKey: VerifyingKey): boolean;
-  remember(certificate: Certificate, issuerKey: VerifyingKey): void;
-}
-
 export interface PathRequest {
   readonly leaf: Certificate;
   /** Candidates in any order; may hold certificates that are not needed, the root among them. */
@@ -39,8 +33,8 @@ export interface PathRequest {
   readonly revocation: RevocationChecker | null;
   /** `ec` unless given. */
   readonly keys?: KeyKinds;
-  /** Avoids verifying the same signatures again. */
-  readonly memory?: SignatureMemory;
+  /** Is given each certificate whose signature leads to the anchor. */
+  readonly memory?: { remember(certificate: Certificate): void };
 }
 
 export interface VerifiedPath {
@@ -156,18 +150,13 @@ function verifySignatures(
   const windows = path.map(({ window }) => window);
   let issuer = { key: publicKeyOf(anchor, keys), maySignCrls: true };
   for (const { certificate, constraints } of path.toReversed()) {
-    checkSignature(certificate, issuer.key, memory);
+    if (!isSignedBy(certificate, issuer.key))
+      throw new VerificationError('CERTIFICATE_SIGNATURE_INVALID', 'a certificate is not signed by its issuer');
+    memory?.remember(certificate);
     if (revocation !== null) windows.push(revocation.check(certificate, constraints, issuer, now));
     issuer = { key: publicKeyOf(certificate, keys), maySignCrls: constraints.maySignCrls };
   }
   return { leafKey: issuer.key, certificates: path.map(({ certificate }) => certificate), windows };
-}
-
-function checkSignature(certificate: Certificate, issuerKey: VerifyingKey, memory: SignatureMemory | undefined): void {
-  if (memory?.isSignedBy(certificate, issuerKey) === true) return;
-  if (!isSignedBy(certificate, issuerKey))
-    throw new VerificationError('CERTIFICATE_SIGNATURE_INVALID', 'a certificate is not signed by its issuer');
-  memory?.remember(certificate, issuerKey);
 }
 
 /** Imported once per Certificate object, since an import costs as much as a verification. */

@@ -5,9 +5,9 @@ import type { Certificate } from './certificate.js';
 import { type RevocationList, serialKey } from './crl.js';
 import { certificateDistributionPoints } from './issuing-distribution-point.js';
 import type { PathConstraints } from './path-constraints.js';
-import { verifySignature } from './signature.js';
+import { isSignedBy } from './signature.js';
 import { assertWithin, type TimeWindow } from './time-window.js';
-import { isSameKey, type VerifyingKey } from './verifying-key.js';
+import type { VerifyingKey } from './verifying-key.js';
 
 /** The key that issued a certificate and therefore its revocation list. */
 export interface CrlIssuer {
@@ -32,13 +32,11 @@ const ALWAYS: TimeWindow = {
 
 /**
  * Checks revocation against a fixed set of lists. Every certificate needs a list of its issuer and is refused without
- * one (notes/attestation.md section 6.4), unless `unlisted` allows it. Remembers which key signed which list, since one
- * root list serves every path of a verification.
+ * one (notes/attestation.md section 6.4), unless `unlisted` allows it.
  */
 export class RevocationChecker {
   readonly #lists: readonly RevocationList[];
   readonly #unlisted: UnlistedCertificates;
-  readonly #signedBy = new WeakMap<RevocationList, VerifyingKey>();
 
   constructor(lists: readonly RevocationList[], unlisted: UnlistedCertificates = 'refused') {
     this.#lists = lists;
@@ -61,22 +59,14 @@ export class RevocationChecker {
       );
     if (!issuer.maySignCrls)
       throw new VerificationError('CRL_SIGNER_NOT_ALLOWED', 'the issuer may not sign revocation lists');
-    this.#checkSignature(list, issuer.key);
+    if (!isSignedBy(list, issuer.key))
+      throw new VerificationError('CRL_SIGNATURE_INVALID', 'a revocation list is not signed by the issuer it names');
     // A list expires at nextUpdate, where a certificate is still valid at notAfter (trap T18).
     const window: TimeWindow = { ...ALWAYS, until: list.nextUpdate - 1 };
     assertWithin(window, now);
     if (list.revokedSerials.has(serialKey(certificate.serial)))
       throw new VerificationError('CERTIFICATE_REVOKED', 'a certificate is revoked');
     return window;
-  }
-
-  #checkSignature(list: RevocationList, key: VerifyingKey): void {
-    const known = this.#signedBy.get(list);
-    if (known !== undefined && isSameKey(known, key)) return;
-    if (!verifySignature(key, list.signatureAlgorithmOid, list.tbs, list.signature)) {
-      throw new VerificationError('CRL_SIGNATURE_INVALID', 'a revocation list is not signed by the issuer it names');
-    }
-    this.#signedBy.set(list, key);
   }
 }
 

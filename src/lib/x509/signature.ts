@@ -5,7 +5,7 @@ import { orNull } from '../errors/base.js';
 import { VerificationError } from '../errors/verification-error.js';
 import type { Signed } from './certificate.js';
 import { SIGNATURE_OID } from './oids.js';
-import type { VerifyingKey } from './verifying-key.js';
+import { isSameKey, type VerifyingKey } from './verifying-key.js';
 
 /** RSASSA-PSS (RFC 8017 appendix A.2.3). */
 const RSASSA_PSS = '1.2.840.113549.1.1.10';
@@ -53,11 +53,22 @@ export function verifySignature(key: VerifyingKey, algorithm: string, tbs: Uint8
 /** Octets of salt in the only RSASSA-PSS parameters accepted (`isPssSha384`). */
 const PSS_SALT_LENGTH = 48;
 
+/** A valid signature stays valid for ever, so that of each parsed certificate or list is checked once. */
+const signers = new WeakMap<Signed, VerifyingKey>();
+
 /**
  * True when `key` signed the certificate or list, in any of the algorithms of `verifySignature` or RSASSA-PSS with SHA-384.
  * @throws VerificationError SIGNATURE_ALGORITHM_UNSUPPORTED
  */
-export function isSignedBy(
+export function isSignedBy(signed: Signed, key: VerifyingKey): boolean {
+  const known = signers.get(signed);
+  if (known !== undefined && isSameKey(known, key)) return true;
+  if (!hasSignatureOf(signed, key)) return false;
+  signers.set(signed, key);
+  return true;
+}
+
+function hasSignatureOf(
   { signatureAlgorithmOid, signatureAlgorithmRaw, tbs, signature }: Signed,
   key: VerifyingKey,
 ): boolean {

@@ -33,6 +33,11 @@ export function assertAllWithin(windows: readonly TimeWindow[], now: number): vo
   for (const window of windows) assertWithin(window, now);
 }
 
+export function isWithinAll(windows: readonly TimeWindow[], now: number): boolean {
+  const second = Math.floor(now);
+  return windows.every(({ from, until }) => from <= second && second <= until);
+}
+
 /** The earliest `until` of the windows, unix seconds. */
 export function earliestEnd(windows: readonly TimeWindow[]): number {
   let until = Number.MAX_SAFE_INTEGER;

@@ -20,8 +20,8 @@ export class DevelopmentTrustDomain {
   readonly #quoter: DevelopmentQuoter;
   readonly #boot;
   readonly #tdAttributes: Uint8Array;
-  readonly #runtimeEvents: RuntimeEvent[] = [];
-  readonly #log: TdxEvent[];
+  #runtimeEvents: readonly RuntimeEvent[] = [];
+  #log: readonly TdxEvent[];
   #rtmr3: Uint8Array = ZERO_48;
 
   /** @throws TypeError for an image hash of another length */
@@ -41,13 +41,13 @@ export class DevelopmentTrustDomain {
     // Includes preimages, so that version 2 events verify wherever this log is sent (trap T6).
     const logged = asTdxEvent(event, { withPreimage: true });
     this.#rtmr3 = sha384(this.#rtmr3, logged.digest);
-    this.#log.push(logged);
-    this.#runtimeEvents.push(event);
+    this.#log = [...this.#log, logged];
+    this.#runtimeEvents = [...this.#runtimeEvents, event];
   }
 
   /** Events so far. */
   get runtimeEvents(): readonly RuntimeEvent[] {
-    return [...this.#runtimeEvents];
+    return this.#runtimeEvents;
   }
 
   /**
@@ -64,6 +64,6 @@ export class DevelopmentTrustDomain {
       tdAttributes: this.#tdAttributes,
       xfam: DEFAULT_XFAM,
     } as const;
-    return { quote: this.#quoter.quote(td, reportData), eventLog: [...this.#log] };
+    return { quote: this.#quoter.quote(td, reportData), eventLog: this.#log };
   }
 }

@@ -52,6 +52,6 @@ export class VerificationClock {
 
   /** @param verifier one whose clock is `now` */
   guarding(verifier: AttestationVerifier): AttestationVerifier {
-    return { verify: (evidence, encoded) => this.judging(() => verifier.verify(evidence, encoded)) };
+    return { verify: (evidence) => this.judging(() => verifier.verify(evidence)) };
   }
 }

@@ -31,7 +31,7 @@ const NOTHING_VERIFIED = {
   app_info: null,
 };
 
-/** @throws ServiceError INVALID_ARGUMENT for a body that is not JSON; as the thread pool */
+/** @throws ServiceError INVALID_ARGUMENT for a body that is not JSON */
 export async function upstreamVerify(
   sender: string,
   body: Uint8Array,

@@ -1,5 +1,6 @@
 import type { MessagePort } from 'node:worker_threads';
 import type { CertificateFetcher } from '../../attestation/certificate-fetcher.js';
+import { REMEMBERED_LISTS } from '../../attestation/certificate-memory.js';
 import {
   type CollateralGetter,
   collateralKey,
@@ -19,13 +20,27 @@ const HELD = { capacity: 32, maxKeyLength: 64 };
  */
 const CURRENT_MS = 1_000;
 
-interface Held {
-  readonly edition: number;
-  readonly collateral: QuoteCollateral;
-  /** When the main thread last confirmed the edition, monotonic milliseconds. */
+/** Certificates and revocation lists of AMD and Google that a thread keeps, by kind and URL. */
+const PUBLISHED = { capacity: 32, maxKeyLength: 1024 };
+
+interface Confirmed {
+  /** When the main thread last confirmed it, monotonic milliseconds. */
   readonly confirmedAt: number;
   /** The unix second of the verification that asked. The collateral may end with it. */
   readonly confirmedFor: number;
+}
+
+interface Held extends Confirmed {
+  readonly edition: number;
+  readonly collateral: QuoteCollateral;
+}
+
+interface Published extends Confirmed {
+  readonly body: Uint8Array;
+}
+
+function isCurrent({ confirmedAt, confirmedFor }: Confirmed, second: number): boolean {
+  return second <= confirmedFor && performance.now() - confirmedAt < CURRENT_MS;
 }
 
 /** Worker-side proxy: asks the main thread, which has the network and the caches, for collateral and certificates. */
@@ -33,6 +48,7 @@ export class MainThread {
   readonly #port: MessagePort;
   readonly #waiting = new Map<number, (response: ThreadResponse) => void>();
   readonly #held = new BoundedMap<Held>(HELD);
+  readonly #published = new BoundedMap<Published>(PUBLISHED);
   #next = 0;
 
   constructor(port: MessagePort) {
@@ -50,7 +66,7 @@ export class MainThread {
   async #collateral(request: CollateralRequest, second: number, genuine?: () => void): Promise<QuoteCollateral> {
     const key = collateralKey(request);
     const held = this.#held.get(key);
-    if (held !== undefined && second <= held.confirmedFor && performance.now() - held.confirmedAt < CURRENT_MS)
+    if (held !== undefined && isCurrent(held, second))
       return held.collateral;
     const wanted = { of: 'collateral', request, held: held?.edition ?? null } as const;
     let response = await this.#ask({ ...wanted, genuine: genuine === undefined });
@@ -82,17 +98,29 @@ export class MainThread {
     };
   }
 
-  /** Certificates for evidence of `sender`, whose quota pays for the requests. */
-  certificatesFor(sender: string | null): CertificateFetcher {
+  /** Certificates at `now` for evidence of `sender`, whose quota pays for the requests. Only genuine ones are kept. */
+  certificatesFor(sender: string | null, now: number): CertificateFetcher {
+    const second = Math.floor(now);
+    const unjudged = new Map<string, Published>();
     return {
       // The main thread has the configuration; it refuses the URL in `fetch`, with the same error.
       allows: () => true,
       fetch: async (url, published) => {
+        const key = `${published} ${url}`;
+        const held = this.#published.get(key);
+        if (held !== undefined && isCurrent(held, second)) return held.body;
         const response = await this.#ask({ of: 'published', url, published, sender });
         if (response.of !== 'published') throw new TypeError('another answer than was asked for');
+        unjudged.set(key, { body: response.body, confirmedAt: performance.now(), confirmedFor: second });
         return response.body;
       },
-      judge: (url, published, verified) => this.#send({ kind: 'judge', url, published, verified }),
+      judge: (url, published, verified) => {
+        const key = `${published} ${url}`;
+        const fetched = unjudged.get(key);
+        if (fetched === undefined) return;
+        if (verified && fetched.body.length <= REMEMBERED_LISTS.maxLength) this.#published.set(key, fetched);
+        this.#send({ kind: 'judge', url, published, verified });
+      },
     };
   }
 

@@ -38,7 +38,7 @@ export function serve(port: MessagePort, { roots, amdKdsUrl }: ThreadData): void
       amdKdsUrl,
       cache,
       collateral: main.collateralFor(sender, now),
-      certificates: main.certificatesFor(sender),
+      certificates: main.certificatesFor(sender, now),
     });
   }
 }

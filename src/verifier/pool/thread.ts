@@ -12,8 +12,6 @@ import type { TickQueue } from '../../lib/async/tick-queue.js';
 /** One call on its way through a thread. */
 export interface Job {
   readonly evidence: Attestation | SentEvidence;
-  /** The bytes of decoded evidence, which the thread gets in its place. */
-  readonly encoded?: Uint8Array | undefined;
   /** Unix seconds. */
   readonly now: number;
   readonly resolve: (verified: VerifiedAttestation) => void;
@@ -74,7 +72,7 @@ export class VerificationThread {
     this.#silent = true;
     this.#worker.ref();
     try {
-      this.#send({ kind: 'verify', job: id, evidence: toSend(job), isHeld: heldBy(job) !== null, now: job.now });
+      this.#send({ kind: 'verify', job: id, evidence: job.evidence, isHeld: heldBy(job) !== null, now: job.now });
     } catch (error) {
       this.#finish(id, () => job.reject(error));
     }
@@ -142,13 +140,7 @@ export class VerificationThread {
 
 /** The attestation, if the caller has decoded it. */
 function heldBy({ evidence }: Job): Attestation | null {
-  if (!isSent(evidence)) return evidence;
-  return evidence.evidence.kind === 'decoded' ? evidence.evidence.attestation : null;
-}
-
-function toSend({ evidence, encoded }: Job): Job['evidence'] {
-  if (encoded === undefined || !isSent(evidence) || evidence.evidence.kind !== 'decoded') return evidence;
-  return { ...evidence, evidence: { kind: 'versioned', attestation: encoded } };
+  return isSent(evidence) ? null : evidence;
 }
 
 function resultOf(job: Job, { verified, read }: Extract<FromThread, { kind: 'verified' }>): VerifiedAttestation {

@@ -87,10 +87,9 @@ class VerificationPool implements ThreadedVerifier {
     this.#newThread = () => new VerificationThread(entry, { roots, amdKdsUrl }, shared);
   }
 
-  async verify(evidence: Attestation | SentEvidence, encoded?: Uint8Array): Promise<VerifiedAttestation> {
+  async verify(evidence: Attestation | SentEvidence): Promise<VerifiedAttestation> {
     if (this.#closed) throw new ServiceError('NOT_READY', 'evidence is no longer verified: the service is stopping');
-    // A copy, because a message takes the whole buffer of a view along.
-    return this.#onThread(evidence, encoded && new Uint8Array(encoded));
+    return this.#onThread(evidence);
   }
 
   start(): void {
@@ -104,13 +103,13 @@ class VerificationPool implements ThreadedVerifier {
     await Promise.all(this.#threads.map((thread) => thread.end()));
   }
 
-  #onThread(evidence: Attestation | SentEvidence, encoded: Uint8Array | undefined): Promise<VerifiedAttestation> {
+  #onThread(evidence: Attestation | SentEvidence): Promise<VerifiedAttestation> {
     const { queued, deadlineMs } = this.#limits;
     if (this.#queue.size >= queued)
       throw new ServiceError('RESOURCE_EXHAUSTED', 'too much evidence waits to be verified');
     let timer: NodeJS.Timeout | undefined;
     return new Promise<VerifiedAttestation>((resolve, reject) => {
-      const job: Job = { evidence, encoded, now: this.#clock(), resolve, reject };
+      const job: Job = { evidence, now: this.#clock(), resolve, reject };
       timer = setTimeout(() => this.#expire(job), deadlineMs);
       this.#queue.add(laneOf(job), job);
       if (this.#queue.size === 1) this.#turns.add(this.#dispatch);

@@ -151,11 +151,3 @@ it('survives any change of a byte in a certificate with evidence', async () => {
     { numRuns: 500 },
   );
 });
-
-it('evidence that its receiver has decoded must have the report data too', () => {
-  const attestation = decodeAttestation(vector('evidence/tdx.bin'));
-  const decode = (reportData: Uint8Array) =>
-    decodeSentEvidence({ evidence: { kind: 'decoded', attestation }, reportData, sender: null });
-  expect(decode(attestation.stack.reportData)).toBe(attestation);
-  expect(() => decode(certificateReportData(spki))).toThrow(code('REPORT_DATA_MISMATCH'));
-});

@@ -6,7 +6,7 @@ afterEach(() => void vi.useRealTimers());
 
 test('senders take turns, and everything else has seven times as long after each piece as it took', async () => {
   const clock = { ms: 0 };
-  const inTurn = senderTurns(7, () => clock.ms);
+  const inTurn = senderTurns(7, { now: () => clock.ms });
   const done: string[] = [];
   const piece = (sender: string): void => {
     inTurn(sender, () => {
@@ -28,7 +28,7 @@ test('senders take turns, and everything else has seven times as long after each
 
 test('what comes alone is done at once, but not before the rest after the last piece is over', async () => {
   const clock = { ms: 0 };
-  const inTurn = senderTurns(7, () => clock.ms);
+  const inTurn = senderTurns(7, { now: () => clock.ms });
   const work = vi.fn(() => void (clock.ms += 10));
   inTurn('a', work);
   await vi.advanceTimersByTimeAsync(0);
@@ -43,7 +43,7 @@ test('what comes alone is done at once, but not before the rest after the last p
 
 test('the promise jobs that a piece begins count as its time', async () => {
   const clock = { ms: 0 };
-  const inTurn = senderTurns(7, () => clock.ms);
+  const inTurn = senderTurns(7, { now: () => clock.ms });
   const work = vi.fn(
     () =>
       void Promise.resolve()

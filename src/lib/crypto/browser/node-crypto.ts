@@ -27,22 +27,29 @@ export interface Hash {
 }
 
 export function createHash(name: HashName): Hash {
-  const hash = HASHES[name].create();
+  const state = HASHES[name].create();
   function digest(): Buffer;
   function digest(encoding: 'hex'): string;
   function digest(encoding?: 'hex'): Buffer | string {
-    const bytes = Buffer.from(hash.digest());
+    const bytes = Buffer.from(state.digest());
     return encoding === undefined ? bytes : bytes.toString(encoding);
   }
   const self: Hash = {
     update(part) {
-      hash.update(typeof part === 'string' ? Buffer.from(part, 'utf8') : part);
+      state.update(typeof part === 'string' ? Buffer.from(part, 'utf8') : part);
       return self;
     },
     digest,
   };
   return self;
 }
+
+function hashOnce(name: HashName, data: Uint8Array, encoding: 'buffer' | 'binary'): Buffer | string {
+  const digest = createHash(name).update(data).digest();
+  return encoding === 'buffer' ? digest : digest.toString(encoding);
+}
+
+export { hashOnce as hash };
 
 interface SignatureForm {
   readonly dsaEncoding?: 'der' | 'ieee-p1363';
