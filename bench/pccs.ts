@@ -14,7 +14,7 @@ export async function startPccs(seed: Uint8Array): Promise<Pccs> {
   const port = await sparePort();
   const pccs: Pccs = { url: `http://127.0.0.1:${port}`, isAway: false, requests: { answered: 0, dropped: 0 } };
   const answers = vendorAnswers(seed, { now: Date.now() / 1000, publishedAt: pccs.url });
-  const server = createServer((request, response) => {
+  const server = createServer({ keepAliveTimeout: 600_000 }, (request, response) => {
     pccs.requests[pccs.isAway ? 'dropped' : 'answered']++;
     const answer = answers.find(({ url }) => url.toLowerCase().endsWith(String(request.url).toLowerCase()));
     if (pccs.isAway) request.socket.resetAndDestroy();

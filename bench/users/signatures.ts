@@ -1,9 +1,9 @@
-import { generateKeyPairSync, type KeyPairKeyObjectResult, randomBytes, sign, verify } from 'node:crypto';
+import { generateKeyPairSync, type KeyObject, randomBytes, sign, verify } from 'node:crypto';
 import secp256k1 from 'secp256k1';
 
 type Check = () => boolean;
 
-function inOpenSsl(hash: string | null, { privateKey, publicKey }: KeyPairKeyObjectResult): Check {
+function inOpenSsl(hash: string | null, { privateKey, publicKey }: Record<"privateKey" | "publicKey", KeyObject>): Check {
   const message = randomBytes(256);
   const signature = sign(hash, message, privateKey);
   return () => verify(hash, message, publicKey, signature);
