@@ -1,7 +1,7 @@
 // `npm run bench -- --audit --memory`: the memory that a KMS needs to hand out a long audit log while it releases keys.
 import { execFile } from 'node:child_process';
 import { randomBytes } from 'node:crypto';
-import { appendFileSync, closeSync, openSync, readFileSync } from 'node:fs';
+import { appendFileSync, closeSync, openSync } from 'node:fs';
 import { join } from 'node:path';
 import { setTimeout as delay } from 'node:timers/promises';
 import { fileURLToPath } from 'node:url';
@@ -10,14 +10,9 @@ import autocannon from 'autocannon';
 import { bringUp } from '../src/cli/dev/bring-up.js';
 import { freePort } from '../src/cli/dev/free-port.js';
 import type { Workspace } from '../src/cli/dev/workspace.js';
-import { AuditLog } from '../src/kms/audit/audit-log.js';
 import { lastReleases } from '../src/kms/audit/read-log.js';
-import { SegmentFiles } from '../src/kms/audit/segment-files.js';
-import { AuditKeys } from '../src/kms/audit/log-checkpoint.js';
-import { lockIfPossible } from '../src/kms/store/open-key-store.js';
-import { K256Key } from '../src/lib/crypto/sign-message.js';
 import { hex } from '../src/lib/encoding/hex.js';
-import { SILENT } from '../src/lib/log/log.js';
+import { addRecords } from './long-log.js';
 import { residentMiB } from './resident-memory.js';
 import { appKeyRequest } from './measure.js';
 
@@ -28,9 +23,11 @@ const TRAFFIC = { connections: 4, overallRate: 100, duration: 3_600 };
 
 /** @throws Error unless the copy is whole, every call gets its key, and the memory stays within the bound */
 export async function benchAuditRead(workspace: Workspace, records: number): Promise<void> {
+  const { keys } = workspace.paths;
   const log = openSync(join(workspace.directory, 'log'), 'w');
   await (await bringUp(workspace, () => undefined, log)).stop();
-  await fillLog(workspace.paths.keys, records);
+  const [{ n: _n, time: _time, hash: _hash, ...release } = {}] = await lastReleases(join(keys, 'audit'), 1);
+  await addRecords(keys, [release], records);
   const [port, token] = [await freePort(0), hex(randomBytes(32))];
   const admin = `\n[core.admin]\nenabled = true\nport = ${port}\nauth_token = "${token}"\ntls = {}\n`;
   appendFileSync(workspace.paths.kmsConfig, admin);
@@ -63,23 +60,4 @@ export async function benchAuditRead(workspace: Workspace, records: number): Pro
     await running.stop();
     closeSync(log);
   }
-}
-
-/** Repeats the last release in the log of a stopped KMS. */
-async function fillLog(keys: string, records: number): Promise<void> {
-  const directory = join(keys, 'audit');
-  const [{ n: _n, time: _time, hash: _hash, ...release } = {}] = await lastReleases(directory, 1);
-  const k256 = new K256Key(readFileSync(join(keys, 'root-k256.key')));
-  const store = new SegmentFiles({ directory, segmentBytes: 4 * 2 ** 20, lockFile: lockIfPossible });
-  const audit = new AuditLog({
-    store,
-    keys: new AuditKeys(k256),
-    root: hex(k256.publicKey),
-    random: randomBytes,
-    log: SILENT,
-  });
-  await audit.start();
-  for (let done = 0; done < records; done += 1_000)
-    await Promise.all(Array.from({ length: 1_000 }, () => audit.appendSigned(release)));
-  await audit.close();
 }

@@ -14,7 +14,7 @@ const PARTS: Readonly<Record<string, Part>> = {
   kms: () => import('./kms.js'),
   verifier: () => import('./verifier.js'),
   commands: () => import('./commands.js'),
-  // audit
+  audit: () => import('./audit.js'),
   // policy
 };
 
