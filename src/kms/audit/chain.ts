@@ -1,4 +1,4 @@
-import { createHash } from 'node:crypto';
+import { hash } from 'node:crypto';
 
 /** Where a chain of records stands. */
 export interface ChainEnd {
@@ -44,7 +44,5 @@ export function statedEnd(line: string): ChainEnd | null {
 }
 
 function linked(previous: string, hashed: string): string {
-  return createHash('sha256')
-    .update(previous + hashed)
-    .digest('hex');
+  return hash('sha256', previous + hashed);
 }
