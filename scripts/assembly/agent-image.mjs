@@ -10,9 +10,10 @@ import { requireTools } from './tools.mjs';
 
 /**
  * @param {string} archive is replaced, and so is the bill of materials beside it
+ * @param {(step: string) => void} onStep is told each step after the compilation of the addon
  * @returns the image's digest
  */
-export async function buildAgentImage(archive) {
+export async function buildAgentImage(archive, onStep) {
   const bundle = join(root, 'dist/agent-container');
   if (!existsSync(join(bundle, 'recipe.json')))
     throw new Error(`the agent is not bundled. Run \`npm run build\` in ${root}`);
@@ -21,7 +22,9 @@ export async function buildAgentImage(archive) {
   const revision = existsSync(revisionFile) ? readFileSync(revisionFile, 'utf8') : null;
   // The package's prebuilt addon may need a newer glibc than that of this machine, which goes into the image.
   const addon = await compileAddon(process.arch, scratchFolder());
+  onStep('Assembling the files');
   const context = scratchFolder();
   const contents = await assembleFolder(join(context, 'usr'), { bundle, addon, revision });
+  onStep('Building the image');
   return buildImage(archive, { service: 'agent', tag: 'dstack-agent', context, contents });
 }

@@ -34,7 +34,13 @@ export function requireTools() {
  * @returns what it prints
  */
 export function run(command, args, cwd) {
-  const { status, error, stdout } = spawnSync(command, args, { cwd, stdio: ['ignore', 'pipe', 2], encoding: 'utf8' });
+  const { status, error, stdout, stderr } = spawnSync(command, args, {
+    cwd,
+    stdio: ['ignore', 'pipe', 'pipe'],
+    encoding: 'utf8',
+  });
+  // Written by this process, they erase its line of progress first.
+  if (stderr) process.stderr.write(stderr);
   if (error || status !== 0) throw new Error(`${command} ${args.join(' ')} failed`, error && { cause: error });
   return stdout.trim();
 }

@@ -1,6 +1,7 @@
 import { DstackError as ClientError } from '../../sdk/typescript/src/index.js';
 import { printable, printableJson } from '../lib/encoding/printable.js';
 import { CommandError } from '../lib/errors/command-error.js';
+import { withProgress } from './progress.js';
 import { withRemedies } from './remedies.js';
 
 /** 0 done, 1 refused, 2 used wrongly, 3 no service answers, 4 a person must act. */
@@ -32,7 +33,7 @@ export interface CommandResult {
 
 /**
  * Runs a command and prints its result, or the reason why there is none; with `json`, one object either way. Text for
- * people has remedies in place of diagnostics.
+ * people has remedies in place of diagnostics. A command that lasts shows that it works, unless it says more itself.
  */
 export async function printResult(
   output: CommandOutput,
@@ -40,7 +41,7 @@ export async function printResult(
   run: () => Promise<CommandResult>,
 ): Promise<ExitStatus> {
   try {
-    const { text, json: value, bytes, warnings = [], status = 0 } = await run();
+    const { text, json: value, bytes, warnings = [], status = 0 } = await withProgress('Working', run);
     if (json) output.out(printableJson(value));
     else if (bytes !== undefined && !output.isTerminal) output.write(bytes);
     else for (const line of text) output.out(printable(withRemedies(line)));

@@ -18,11 +18,13 @@ export function terminalIo() {
     /** `-` is standard input. */
     async readFile(path: string, maxBytes = MAX_FILE_BYTES): Promise<Uint8Array> {
       const { BodyTooLarge, boundedBytes } = await import('../http/client/bounded-body.js');
-      const bytes = await boundedBytes(path === '-' ? process.stdin : createReadStream(path), maxBytes).catch(
-        (error: unknown) => {
-          throw error instanceof BodyTooLarge ? new Error(`it is larger than ${maxBytes} bytes`) : error;
-        },
-      );
+      const { withoutProgress } = await import('./progress.js');
+      // A person may be typing the input, or a passphrase for the program that writes it.
+      const bytes = await withoutProgress(() =>
+        boundedBytes(path === '-' ? process.stdin : createReadStream(path), maxBytes),
+      ).catch((error: unknown) => {
+        throw error instanceof BodyTooLarge ? new Error(`it is larger than ${maxBytes} bytes`) : error;
+      });
       return new Uint8Array(bytes);
     },
     /** Unix seconds. */

@@ -13,3 +13,10 @@ export function spawnOnTerminal(
   child.stdin.on('error', () => undefined);
   return child;
 }
+
+/** The lines that remain on a terminal after this output. It knows the return, and the erasing of a line's rest. */
+export function screenAfter(output: string): string[] {
+  const overwrite = (line: string, part: string): string =>
+    part.startsWith('\u001b[K') ? part.slice(3) : part + line.slice(part.length);
+  return output.split('\n').map((line) => line.split('\r').reduce(overwrite, ''));
+}

@@ -5,9 +5,10 @@ import { messageChain } from '../../lib/errors/base.js';
 import { CommandError } from '../../lib/errors/command-error.js';
 import { packageFolder } from '../../lib/files/build-version.js';
 import type { CommandResult } from '../command-result.js';
+import { drawProgress, withProgress } from '../progress.js';
 
 interface Assembly {
-  buildAgentImage(archive: string): Promise<string>;
+  buildAgentImage(archive: string, onStep: (step: string) => void): Promise<string>;
 }
 
 /** Builds the agent's image with the scripts that assemble all our images. No bundle contains those. */
@@ -21,7 +22,16 @@ export async function buildAgent(output: string): Promise<CommandResult> {
   // An exit removes the temporary folders, and death by a signal would leave them.
   process.once('SIGINT', () => process.exit(130)).once('SIGTERM', () => process.exit(143));
   const assembly = (await import(pathToFileURL(script).href)) as Assembly;
-  const digest = await assembly.buildAgentImage(archive).catch((error: unknown) => {
+  let step = 'Compiling the addon';
+  const onStep = (next: string): void => {
+    step = next;
+    // These steps hold up the timers.
+    drawProgress();
+  };
+  const digest = await withProgress(
+    () => step,
+    () => assembly.buildAgentImage(archive, onStep),
+  ).catch((error: unknown) => {
     throw new CommandError('USAGE', messageChain(error));
   });
   return { json: { archive, digest }, text: [archive, digest] };

@@ -19,7 +19,7 @@ import type { ChainAction, ChainOptions } from './options.js';
 import { checkOwner } from './owners.js';
 import { Plan, usingChain } from './plan.js';
 import { unwrittenPlatformRules } from './platforms.js';
-import { type ProgressOutput, withProgress } from './progress.js';
+import { withEventReader } from './progress.js';
 import { removeEntries } from './remove-entries.js';
 import { report, reportOnFile } from './report.js';
 import { activateRoot, compareRoots, registerRoots, warnOfStranded, withdrawRoot } from './roots.js';
@@ -30,7 +30,6 @@ export async function runChainCommand(
   action: ChainAction,
   options: ChainOptions,
   environment: NodeJS.ProcessEnv,
-  progress?: ProgressOutput,
   askFolder?: AskFolder,
 ): Promise<CommandResult> {
   const inputs = await readInputs(action, options, environment);
@@ -60,7 +59,7 @@ export async function runChainCommand(
       return report(action, plan, options, null);
     });
   };
-  return usingChain(chain, () => withProgress(chain, run, progress));
+  return usingChain(chain, () => withEventReader(chain, run));
 }
 
 async function check(plan: Plan, options: ChainOptions, inputs: Inputs): Promise<void> {

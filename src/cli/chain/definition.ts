@@ -78,9 +78,7 @@ function subcommand(action: ChainAction, description: string, askFolder?: AskFol
     .addHelpText('after', HELP)
     .action(async (options: ChainOptions) => {
       const { runChainCommand } = await import('./command.js');
-      await printOnTerminal(options.json === true, () =>
-        runChainCommand(action, options, process.env, undefined, askFolder),
-      );
+      await printOnTerminal(options.json === true, () => runChainCommand(action, options, process.env, askFolder));
     });
 }
 

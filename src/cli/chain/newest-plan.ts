@@ -2,7 +2,7 @@ import type { ChainConfig } from '../../kms/config/chain-config.js';
 import { Chain } from '../../kms/policy/chain/chain.js';
 import { atNewestBlock } from './newest-view.js';
 import { Plan, usingChain } from './plan.js';
-import { withProgress } from './progress.js';
+import { withEventReader } from './progress.js';
 
 /** Milliseconds for which one request waits out a rate limit. A command has more time than a caller of the KMS. */
 export const RATE_LIMIT_MS = 60_000;
@@ -10,7 +10,7 @@ export const RATE_LIMIT_MS = 60_000;
 /** Runs `work` with an empty plan at the newest block. It may run again. @throws CommandError UNAVAILABLE */
 export function withPlan<T>(config: ChainConfig, work: (plan: Plan) => Promise<T>): Promise<T> {
   return usingChain(new Chain(config, { environment: process.env, waitMs: RATE_LIMIT_MS }), (chain) =>
-    withProgress(chain, (events) =>
+    withEventReader(chain, (events) =>
       atNewestBlock(chain, async (view, findNewer) => {
         const plan = new Plan(view, chain.quorum, events, undefined);
         plan.newer = await findNewer();

@@ -2,6 +2,7 @@ import { MAX_ROOT_BYTES } from '../../lib/encoding/file-sizes.js';
 import { DstackError, messageChain } from '../../lib/errors/base.js';
 import { CollateralError } from '../../lib/errors/collateral-error.js';
 import { type CommandIo, readInput } from '../command-io.js';
+import { withProgress } from '../progress.js';
 import { VerifyInputError } from '../../lib/errors/verify-input-error.js';
 import { assignRoots, type ExplicitRoot, readRoot } from '../../attestation/roots/given-roots.js';
 
@@ -21,7 +22,7 @@ export async function explicitRoots(files: readonly string[], io: CommandIo): Pr
 /** Runs the command and prints errors. */
 export async function reported(io: CommandIo, run: () => Promise<CollateralExitCode>): Promise<CollateralExitCode> {
   try {
-    return await run();
+    return await withProgress('Working on collateral', run);
   } catch (error) {
     if (error instanceof DstackError) {
       io.err(`${error.code}: ${messageChain(error)}`);

@@ -1,4 +1,4 @@
-const SILENT_MS = 3_000;
+import { drawProgress, withProgress } from '../progress.js';
 
 export interface Progress {
   readonly say: (line: string) => void;
@@ -6,18 +6,20 @@ export interface Progress {
   readonly started: () => void;
 }
 
-/** Writes lines. A terminal also gets one for each three silent seconds, unless the last line waits for the user. */
-export function progressOn(output: { readonly isTTY?: boolean; write(text: string): unknown }): Progress {
-  let isStarting = output.isTTY === true;
-  let timer: NodeJS.Timeout | undefined;
+/** Runs a system that writes its steps to `output`. A long step shows that it goes on, unless it waits for the user. */
+export function withSteps<T>(output: NodeJS.WritableStream, work: (progress: Progress) => Promise<T>): Promise<T> {
+  let [isStarting, waitsForUser] = [true, false];
   const say = (line: string): void => {
     output.write(`${line}\n`);
-    clearTimeout(timer);
-    if (isStarting && !line.startsWith('waiting for ')) timer = setTimeout(say, SILENT_MS, 'still working …').unref();
+    waitsForUser = line.startsWith('waiting for ');
   };
   const started = (): void => {
     isStarting = false;
-    clearTimeout(timer);
+    // The user's command may write to the terminal next.
+    drawProgress();
   };
-  return { say, started };
+  return withProgress(
+    () => (isStarting && !waitsForUser ? 'Still working' : null),
+    () => work({ say, started }),
+  );
 }

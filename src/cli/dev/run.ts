@@ -2,7 +2,7 @@ import { existsSync, mkdtempSync, readFileSync, rmSync } from 'node:fs';
 import { tmpdir } from 'node:os';
 import { join, resolve } from 'node:path';
 import { endChildren } from './child.js';
-import { progressOn } from './progress.js';
+import { withSteps } from './progress.js';
 import { exerciseSystem, runSystem, type SystemOptions } from './system.js';
 import { environmentFile, typed } from './shell.js';
 import { statusOfSignal, UserCommand } from './user-command.js';
@@ -28,7 +28,6 @@ export async function runDev(options: DevOptions, argv: readonly string[], usual
   const command = program === undefined ? undefined : new UserCommand([program, ...args]);
   // Standard output belongs to the command.
   const output = command === undefined ? process.stdout : process.stderr;
-  const { say, started } = progressOn(output);
   // The reader of the output may leave; the system keeps running.
   output.on('error', () => undefined);
   let stoppedBy: NodeJS.Signals = 'SIGTERM';
@@ -52,16 +51,18 @@ export async function runDev(options: DevOptions, argv: readonly string[], usual
     command,
     kmsPort: options.kmsPort ?? ports.kms,
     agentPort: options.agentPort ?? ports.agent,
-    say,
-    started,
   };
   let status = 0;
   try {
-    const ended = await (once ? Promise.race([exerciseSystem(run).then(() => 0), stopped]) : runSystem(run, stopped));
+    const ended = await withSteps(output, (progress) =>
+      once
+        ? Promise.race([exerciseSystem({ ...run, ...progress }).then(() => 0), stopped])
+        : runSystem({ ...run, ...progress }, stopped),
+    );
     // Checks that were interrupted have not passed, nor has a command that never ran.
     if (isBrief) status = ended ?? statusOfSignal(stoppedBy);
   } catch (error) {
-    say(`FAILED  ${failureText(error, run.directory)}`);
+    output.write(`FAILED  ${failureText(error, run.directory)}\n`);
     status = command === undefined ? 1 : SYSTEM_FAILED;
   }
   await endChildren();
@@ -69,7 +70,7 @@ export async function runDev(options: DevOptions, argv: readonly string[], usual
     if (temporary !== null) rmSync(temporary, { recursive: true, force: true });
   } catch (error) {
     // A container may have written there as another user.
-    say(`${temporary} was not removed: ${messageChain(error)}`);
+    output.write(`${temporary} was not removed: ${messageChain(error)}\n`);
   }
   process.exit(status);
 }

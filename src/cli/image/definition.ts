@@ -56,8 +56,11 @@ export function imageCommand(): Command {
     .option('--json', 'print the result as JSON', false)
     .addHelpText('after', MORE_HELP)
     .action(async (folder: string, { json, ...options }: MeasureOptions & { readonly json: boolean }) => {
-      const { measureImage } = await import('./measure.js');
-      await printOnTerminal(json, () => measureImage(folder, options));
+      const [{ measureImage }, { withProgress }] = await Promise.all([
+        import('./measure.js'),
+        import('../progress.js'),
+      ]);
+      await printOnTerminal(json, () => withProgress('Measuring the image', () => measureImage(folder, options)));
     });
   return new Command('image').description('OS images').addCommand(measure);
 }

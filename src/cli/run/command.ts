@@ -1,6 +1,7 @@
 import { printable } from '../../lib/encoding/printable.js';
 import { ExecError, findProgram, protectMemory, replaceProcess } from '../../daemon/exec.js';
 import { BUILD_HELP } from '../../native/addon-path.js';
+import { withProgress } from '../progress.js';
 import { runCommand } from '../run-command.js';
 import { fetchVariables, type RunOptions } from './environment.js';
 
@@ -13,7 +14,11 @@ export async function runWithSecrets(argv: readonly [string, ...string[]], optio
     const path = findProgram(argv[0], process.env['PATH']);
     if (!protectMemory())
       complain(`warning: without the native addon, a core file could hold the secrets: ${BUILD_HELP}`);
-    replaceProcess(path, argv, await fetchVariables(options, complain));
+    replaceProcess(
+      path,
+      argv,
+      await withProgress('Waiting for the guest agent', () => fetchVariables(options, complain)),
+    );
   } catch (error) {
     if (!(error instanceof ExecError)) return runCommand(false, () => Promise.reject(error));
     complain(error.message);

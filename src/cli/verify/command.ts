@@ -22,6 +22,7 @@ import { VerifyInputError } from '../../lib/errors/verify-input-error.js';
 import { callUrl, type UrlAnswer } from '../call-url.js';
 import type { ChainPlace } from '../chain/config-of-options.js';
 import { type CommandIo, readInput, readOption } from '../command-io.js';
+import { withProgress } from '../progress.js';
 import { developmentSystem } from '../shared/development/system-file.js';
 import { hasFiles } from '../../verifier/images/has-files.js';
 import { OPTION_NAMES } from './advice.js';
@@ -73,9 +74,13 @@ export async function runVerify(options: VerifyCommandOptions, io: CommandIo): P
     const { expect: path, dev = false } = options;
     const published = path === undefined ? {} : parseExpectFile(await readInput(path, io, MAX_EXPECT_BYTES), path);
     const simulated = dev ? { ...developmentSystem().verification, online: null } : {};
-    const given = await readOptions({ ...options, ...simulated }, compose, io);
+    const given = await withProgress('Reading the OS image and the collateral', () =>
+      readOptions({ ...options, ...simulated }, compose, io),
+    );
     const demanded = { ...given, ...demandsOf(options, published, given.expected ?? {}) };
-    const { judgement, contract } = await judgeWithContract(options, demanded, io);
+    const { judgement, contract } = await withProgress('Verifying the evidence', () =>
+      judgeWithContract(options, demanded, io),
+    );
     const { verdict } = judgement;
     const hint = composeHint(verdict, compose);
     const hasMinimum = options.sevSnpTcbRequirements !== undefined;

@@ -37,9 +37,8 @@ it('lists all and cancels what waits after three years, behind providers that se
     searching(lateOnce(node), 10_000),
     searching(node, 500),
   );
-  const terminal = { isTTY: true, write: vi.fn<(text: string) => void>() };
   const options = { rpcUrl, contract: kms, chainId: 31_337, blockTag: 'latest', appId: APP_ID };
-  expect(await runChainCommand('check', options, {}, terminal)).toMatchObject({
+  expect(await runChainCommand('check', options, {})).toMatchObject({
     status: 0,
     json: {
       allowed: [COMPOSE, OLD, RECENT].map((value) => ({ value })),
@@ -49,9 +48,6 @@ it('lists all and cancels what waits after three years, behind providers that se
   });
   // The timelock and the application take 4,730 pages each.
   expect(Math.max(...requests().slice(0, 2))).toBeLessThan(9700);
-  const lines = terminal.write.mock.calls.map(([text]) => text);
-  expect(lines).toContainEqual(expect.stringMatching(/Searching events, back at block \d+ \(\d+ requests\)$/));
-  expect(lines.at(-1)).toBe('\r\u001b[K');
 
   expect(await run('revoke', { ...BOTH, rpcUrl }, 'end')).toMatchObject({ status: 0, roles: ['cancel', 'cancel'] });
   await importFile('end-cancel.json');

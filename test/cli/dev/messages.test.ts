@@ -1,9 +1,8 @@
 import { execFileSync } from 'node:child_process';
 import { copyFileSync, mkdirSync, readFileSync, rmSync, writeFileSync } from 'node:fs';
 import { join } from 'node:path';
-import { expect, onTestFinished, test, vi } from 'vitest';
+import { expect, onTestFinished, test } from 'vitest';
 import { freePort } from '../../../src/cli/dev/free-port.js';
-import { progressOn } from '../../../src/cli/dev/progress.js';
 import { commandsOf, homeFolder, paste, spawnDev, startDev } from '../../support/bin/dev.js';
 import { serve } from '../../support/chromium.js';
 
@@ -19,22 +18,6 @@ test.each([
   });
   process.argv = ['node', script, 'dev', ...options];
   await expect(freePort(Number(new URL(origin).port))).rejects.toThrow(advice);
-});
-
-test.each([
-  [true, 'starting …\nstill working …\nstill working …\nwaiting for you …\nready\n'],
-  [false, 'starting …\nwaiting for you …\nready\n'],
-])('a slow start shows that it goes on, on a terminal only (%s)', (isTTY, expected) => {
-  vi.useFakeTimers();
-  onTestFinished(() => void vi.useRealTimers());
-  let text = '';
-  const { say, started } = progressOn({ isTTY, write: (more) => (text += more) });
-  for (const line of ['starting …', 'waiting for you …', 'ready']) {
-    if (line === 'ready') started();
-    say(line);
-    vi.advanceTimersByTime(7_000);
-  }
-  expect(text).toBe(expected);
 });
 
 test.each([[[]], [['example.env']]])(

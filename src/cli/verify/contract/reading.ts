@@ -10,7 +10,7 @@ import { CommandError } from '../../../lib/errors/command-error.js';
 import { PolicyError } from '../../../lib/errors/policy-error.js';
 import { type ChainPlace, configOfOptions } from '../../chain/config-of-options.js';
 import { atNewestBlock } from '../../chain/newest-view.js';
-import { withProgress } from '../../chain/progress.js';
+import { withEventReader } from '../../chain/progress.js';
 import { type PlacedStanding, withContract } from './checks.js';
 import { readGovernance, unreadGovernance } from './governance.js';
 import { type ContractReport, reportOf } from './report.js';
@@ -64,7 +64,7 @@ export class ContractReading {
     const [chain, appId, decidedAt] = [this.#chain, this.#appId, this.#decidedAt];
     if (decidedAt === null) return null;
     try {
-      return await withProgress(chain, (events) =>
+      return await withEventReader(chain, (events) =>
         atNewestBlock(chain, async (view, findNewer) =>
           reportOf(view, appId, await readGovernance(view, events, appId, await findNewer())),
         ),

@@ -4,6 +4,7 @@ import { promisify } from 'node:util';
 import type { z } from 'zod';
 import { parseIfJson } from '../../../../lib/encoding/json-limits.js';
 import { CommandError } from '../../../../lib/errors/command-error.js';
+import { withProgress } from '../../../progress.js';
 import { cloudConfigFile } from '../../folder/cloud-project.js';
 
 /** The first deployment uploads the OS image. */
@@ -14,7 +15,7 @@ const SHOWN_LINES = 12;
 async function output(program: keyof typeof TIMEOUT_MS, args: readonly string[], env = process.env): Promise<string> {
   try {
     const options = { env, timeout: TIMEOUT_MS[program], maxBuffer: 2 ** 26 };
-    return (await promisify(execFile)(program, args, options)).stdout;
+    return (await withProgress(`Waiting for ${program}`, () => promisify(execFile)(program, args, options))).stdout;
   } catch (error) {
     const { code, stderr = '' } = error as NodeJS.ErrnoException & { readonly stderr?: string };
     if (code === 'ENOENT')
