@@ -1,30 +1,45 @@
+import type { Socket } from 'node:net';
 import { messageChain } from '../lib/errors/base.js';
 import { CommandError } from '../lib/errors/command-error.js';
 import { proxyOfEnvironment } from '../http/client/environment.js';
 import { addressesOf } from '../http/client/open-connection.js';
 import { destinationOf } from '../http/client/transport.js';
 import { LookupFailed, NotConnected, NoTunnel } from '../http/client/failures.js';
-import { requestUnverified, requestVerified, type ServerAuthority, ServerNotTrusted } from '../http/client/unpooled.js';
+import type { KeptConnection } from '../http/client/kept-connection.js';
+import {
+  connectUnverified,
+  connectVerified,
+  lastRequestOver,
+  type ServerAuthority,
+  ServerNotTrusted,
+} from '../http/client/unpooled.js';
 import { SPEAKS_NO_TLS, speaksNoTls } from './no-tls.js';
+import { withProgress } from './progress.js';
 import type { UrlResponse } from '../attestation/verdict/judge-url.js';
 
+/** The `Content-Type` of protobuf in prpc. */
+export const BINARY_TYPE = 'application/octet-stream';
+
 export interface UrlAnswer extends UrlResponse {
+  readonly contentType?: string;
   /** The id of the KMS process that has answered; null if the server shows none. */
   readonly replica: string | null;
   /** The server's time by its header `Date`, unix milliseconds; null if it shows none. */
   readonly date: number | null;
-  /** Certificate of the server, DER; null over plain HTTP and with an `authority`. Nobody has checked it. */
+  /** Certificate of the server, DER; null over plain HTTP and on a kept connection. Only an `authority` checks it. */
   readonly certificate: Uint8Array | null;
 }
 
 export interface CallOptions {
-  /** Sent as JSON with POST; null for GET. */
+  /** Sent with POST, bytes as they are and anything else as JSON; null for GET. */
   readonly message?: object | null;
   readonly headers?: Readonly<Record<string, string>>;
   /** Path of a unix socket to connect to instead of the URL's host; null for none. */
   readonly socket?: string | null;
   /** With one, the request goes only to an https server that it has certified. */
   readonly authority?: ServerAuthority | null;
+  /** For a series of calls with the same server and `authority`; null for a connection that ends with the call. */
+  readonly kept?: KeptConnection | null;
   /** The error text for a server that answers an https request without TLS. */
   readonly withoutTls?: string;
   /** Milliseconds for the whole exchange. */
@@ -38,13 +53,18 @@ export interface CallOptions {
  * whoever calls this believes only what evidence proves.
  * @throws CommandError UNAVAILABLE; ServerNotTrusted
  */
-export async function callUrl(
+export function callUrl(url: URL, options: CallOptions): Promise<UrlAnswer> {
+  return withProgress(`Waiting for ${options.socket ?? url.origin}`, () => exchange(url, options));
+}
+
+async function exchange(
   url: URL,
   {
     message = null,
     headers: more = {},
     socket: socketPath = null,
     authority = null,
+    kept = null,
     withoutTls = SPEAKS_NO_TLS,
     timeoutMs,
     maxAnswer,
@@ -55,18 +75,21 @@ export async function callUrl(
       throw new CommandError('UNAVAILABLE', `${url.origin} gives no answer: ${messageChain(cause)}`);
     });
   const signal = AbortSignal.timeout(timeoutMs);
-  const headers = message === null ? more : { 'content-type': 'application/json', ...more };
-  const body = message === null ? null : JSON.stringify(message);
+  const isBinary = message instanceof Uint8Array;
+  const headers = message === null ? more : { 'content-type': isBinary ? BINARY_TYPE : 'application/json', ...more };
+  const body = message === null || isBinary ? message : JSON.stringify(message);
+  const connect = (): Promise<Socket> =>
+    authority === null ? connectUnverified(url, signal, socketPath) : connectVerified(url, signal, authority);
   try {
     const request = { body, headers, maxBytes: maxAnswer, signal };
     const answer =
-      authority === null
-        ? await requestUnverified(url, request, socketPath)
-        : { ...(await requestVerified(url, request, authority)), certificate: null };
+      kept === null
+        ? await lastRequestOver(await connect(), url, request)
+        : { ...(await kept.request(url, request, connect)), certificate: null };
     const date = Date.parse(answer.date ?? '');
     return {
       ...answer,
-      body: Uint8Array.from(answer.body),
+      body: new Uint8Array(answer.body),
       replica: answer.replica ?? null,
       date: Number.isNaN(date) ? null : date,
     };

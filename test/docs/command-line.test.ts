@@ -11,6 +11,9 @@ What they have in common: results go to standard output, everything else to stan
 object, also for a failure. The exit status is 0 for yes or done, 1 for no or refused, 2 for a command that was used wrongly,
 and 3 if a service gives no answer, so that it is worth trying again.
 
+If standard error is a terminal, work that has been silent for a second shows one line with its progress there. The command erases that
+line before it prints anything else, so only an interruption leaves it on the screen. A file or a pipe never gets it, and \`TERM=dumb\` turns it off.
+
 [Is it my application?](../guides/verifying-an-application.md) shows \`dstack verify\` at work.
 `;
 

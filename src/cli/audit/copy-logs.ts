@@ -12,6 +12,8 @@ import { messageChain } from '../../lib/errors/base.js';
 import { CommandError } from '../../lib/errors/command-error.js';
 import { DurableFiles, isTemporary } from '../../lib/files/durable-files.js';
 import type { AdminCall } from '../shared/admin/admin-client.js';
+import { withProgress } from '../progress.js';
+import { withLogProgress } from './log-progress.js';
 import { assertOneKms, fetchFile, type RemoteLogs } from './remote-logs.js';
 import { VERIFIED_FILE } from './verified-part.js';
 
@@ -27,7 +29,9 @@ const disk = new DurableFiles();
 export async function inCopy<T>(folder: string, work: () => Promise<T>, deadlineMs = LOCK_MS): Promise<T> {
   try {
     await makeFolder(folder);
-    const lock = await lockIfPossible({ path: resolve(folder, '.lock'), pollIntervalMs: 50, deadlineMs });
+    const lock = await withProgress(`Waiting for another command that uses ${folder}`, () =>
+      lockIfPossible({ path: resolve(folder, '.lock'), pollIntervalMs: 50, deadlineMs }),
+    );
     return await work().finally(() => lock.release());
   } catch (cause) {
     if (cause instanceof CommandError || !(cause instanceof Error && 'code' in cause)) throw cause;
@@ -45,7 +49,6 @@ export async function copyLogs(
   folder: string,
   remote: RemoteLogs,
   moved: (note: string) => void,
-  onFile?: (rootEpoch: number, name: string) => void,
 ): Promise<string[]> {
   const { logs } = remote;
   const problems: string[] = [];
@@ -62,7 +65,7 @@ export async function copyLogs(
   }
   for (const { log, rootEpoch } of saved.filter((own) => !isPresent(own)))
     problems.push(`the KMS no longer has log ${log} of root epoch ${rootEpoch}, which is in ${folder}. ${ADVICE}`);
-  for (const { rootEpoch, firstFile } of logs) {
+  for (const { rootEpoch, firstFile, lastFile } of logs) {
     const own = saved.find((each) => each.rootEpoch === rootEpoch);
     if (own !== undefined && !isPresent(own)) continue;
     const directory = logDirectory(folder, rootEpoch);
@@ -74,7 +77,7 @@ export async function copyLogs(
     if (isBehind && (await lastRecordIn(directory, own.lastFile)) + 1 < (firstRecordOf(firstFile) ?? 0))
       await move([own], 'the KMS has deleted records that were never saved; those before them are');
     const from = own === undefined || isBehind ? firstFile : own.lastFile;
-    if (!(await extend(call, directory, rootEpoch, from, onFile)))
+    if (!(await extend(call, directory, { rootEpoch, firstFile: from, lastFile })))
       problems.push(
         `the log of root epoch ${rootEpoch} was cut or rewritten: the KMS lacks records that are in ${folder}. ${ADVICE}`,
       );
@@ -82,18 +85,22 @@ export async function copyLogs(
   return problems;
 }
 
-/** Begins a copy in an empty folder with as few files as hold the last `releases` of each log. */
-export async function copyEnds(call: AdminCall, folder: string, remote: RemoteLogs, releases: number): Promise<void> {
-  for (const { rootEpoch, lastFile } of remote.logs) {
-    const directory = logDirectory(folder, rootEpoch);
+/** Gets the files of a log from the newest back, until it returns true. */
+export type IsEnough = (name: string, bytes: Buffer) => boolean;
+
+/** Copies the newest files of a log into a temporary folder, in place of any that are there. */
+export function copyEnd(call: AdminCall, folder: string, log: StoredLog, isEnough: IsEnough): Promise<void> {
+  const { rootEpoch, lastFile } = log;
+  const directory = logDirectory(folder, rootEpoch);
+  return withLogProgress('Fetching', async (onFile) => {
     await makeFolder(directory);
-    for (let [name, found] = [lastFile, 0]; name !== '' && found <= releases;) {
+    for (let name = lastFile; name !== '';) {
+      onFile(name, lastFile);
       const { bytes, previousFile } = await fetchFile(call, rootEpoch, name, 0);
       if (bytes.length > 0) await disk.replace(join(directory, name), bytes, 0o600);
-      for (let at = 0; (at = bytes.indexOf(',"release":"', at + 1)) !== -1;) found++;
-      name = previousFile;
+      name = isEnough(name, bytes) ? '' : previousFile;
     }
-  }
+  });
 }
 
 /** Completes the copy's files, and adds those that it lacks. It leaves out a file that would stand before a hole. */
@@ -108,25 +115,27 @@ export async function mergeFiles(directory: string, paths: readonly string[]): P
   }
 }
 
-/** Copies from the file `from` on. Returns false if the KMS's file does not continue the saved one. */
-async function extend(
+/** Copies from `firstFile` on. Returns false if the KMS's file does not continue the saved one. */
+function extend(
   call: AdminCall,
   directory: string,
-  rootEpoch: number,
-  from: string,
-  onFile?: (rootEpoch: number, name: string) => void,
+  { rootEpoch, firstFile, lastFile }: Omit<StoredLog, 'log'>,
 ): Promise<boolean> {
-  for (let name = from; name !== '';) {
-    onFile?.(rootEpoch, name);
-    const saved = await wholeLines(directory, name);
-    const known = saved.subarray(-OVERLAP);
-    const { bytes, nextFile } = await fetchFile(call, rootEpoch, name, saved.length - known.length);
-    if (!bytes.subarray(0, known.length).equals(known)) return false;
-    if (bytes.length > known.length)
-      await disk.replace(join(directory, name), Buffer.concat([saved, bytes.subarray(known.length)]), 0o600);
-    name = nextFile;
-  }
-  return true;
+  return withLogProgress('Fetching', async (onFile) => {
+    for (let name = firstFile; name !== '';) {
+      onFile(name, lastFile);
+      const saved = await wholeLines(directory, name);
+      const known = saved.subarray(-OVERLAP);
+      const { bytes, nextFile } = await fetchFile(call, rootEpoch, name, saved.length - known.length);
+      if (!bytes.subarray(0, known.length).equals(known)) return false;
+      if (bytes.length > known.length) {
+        const whole = saved.length === 0 ? bytes : Buffer.concat([saved, bytes.subarray(known.length)]);
+        await disk.replace(join(directory, name), whole, 0o600);
+      }
+      name = nextFile;
+    }
+    return true;
+  });
 }
 
 /** A file that was copied by other means may end in zeros. */

@@ -77,7 +77,10 @@ function tailCommand(): Command {
 function exportCommand(): Command {
   return readingCommand('export', 'releases as lines of JSON')
     .option('--app-id <hex>', 'of this application only: its id, or the first 4 or more bytes')
-    .option('--since <time>', 'not before this time: ISO 8601, UTC unless it has a zone, or unix seconds')
+    .option(
+      '--since <time>',
+      'not before this time: ISO 8601, UTC unless it has a zone, or unix seconds. Earlier files are neither read nor verified',
+    )
     .option('--until <time>', 'before this time')
     .option('--partial', 'the oldest files have been moved away', false)
     .addHelpText('after', `${EXIT_STATUS} It is 1 too if no record that was read has the application of --app-id.`)

@@ -15,10 +15,6 @@ export interface SavedLog extends VerifiedPart {
   readonly from: number;
 }
 
-type Step = 'fetching' | 'verifying' | 'summarizing';
-/** Gets the number of the next record, and that of the log's last signed one or 0. */
-type Progress = (step: Step, rootEpoch: number, record: number, of: number) => void;
-
 /**
  * Has a KMS sign its audit logs, brings their copy in `folder` up to date, and verifies what is new in that copy.
  * @param roots verified secp256k1 public keys by root epoch, hex
@@ -29,19 +25,14 @@ export async function saveLogs(
   call: AdminCall,
   folder: string,
   roots: readonly string[],
-  progress?: Progress,
 ): Promise<{ logs: SavedLog[]; problems: string[]; notes: string[] } | null> {
   const remote = await fetchList(call, true);
   if (remote.logs.length + remote.problems.length === 0) return null;
   await allowChecksWithoutBinding();
   const moves: string[] = [];
-  const show = (step: Step, rootEpoch: number, name: string): void => {
-    const signed = remote.logs.find((log) => log.rootEpoch === rootEpoch)?.signedRecords;
-    progress?.(step, rootEpoch, firstRecordOf(name) ?? 0, Number(signed));
-  };
   return inCopy(folder, async () => {
-    const found = await copyLogs(call, folder, remote, (note) => moves.push(note), show.bind(null, 'fetching'));
-    const { logs, problems } = await verifyCopy(folder, remote, roots, show);
+    const found = await copyLogs(call, folder, remote, (note) => moves.push(note));
+    const { logs, problems } = await verifyCopy(folder, remote, roots);
     // An alarm is in no record, so it ends with the KMS that has it.
     const alarms = remote.alarms.map(
       ({ log, url }) => `log ${log} of ${url || 'a peer'} was cut or replaced: see \`dstack kms acknowledge\``,
@@ -58,7 +49,6 @@ async function verifyCopy(
   folder: string,
   remote: RemoteLogs,
   roots: readonly string[],
-  show: (step: Step, rootEpoch: number, name: string) => void,
 ): Promise<{ logs: SavedLog[]; problems: string[] }> {
   const problems: string[] = [];
   const say = (epoch: number, problem: string): void => void problems.push(`log of root epoch ${epoch}: ${problem}`);
@@ -77,13 +67,12 @@ async function verifyCopy(
     const directory = logDirectory(folder, rootEpoch);
     const report = await verifyRest(directory, part, {
       deleted: deletedOf(part.log),
-      onFile: (name) => show('verifying', rootEpoch, name),
       onUnsigned({ n, release }) {
         if (EXPORTS.has(release))
           say(rootEpoch, `record ${Number(n)} says that the roots left, and no signature covers it`);
       },
     });
-    await summarizeVerified(directory, report, (name) => show('summarizing', rootEpoch, name));
+    await summarizeVerified(directory, report);
     for (const problem of [...report.problems, ...missingEnd(report, remote.logs)]) say(rootEpoch, problem);
     for (const record of Object.values(part.records)) events.add(record);
     logs.push({ ...part, rootEpoch, from: report.first });

@@ -2,12 +2,15 @@ import { mkdtempSync, rmSync } from 'node:fs';
 import { readdir } from 'node:fs/promises';
 import { tmpdir } from 'node:os';
 import { join } from 'node:path';
+import type { StoredLog } from '../../kms/audit/log-pages.js';
+import { releaseCountIn } from '../../kms/audit/read-log.js';
 import { printable } from '../../lib/encoding/printable.js';
 import { CommandError } from '../../lib/errors/command-error.js';
 import type { CommandOutput } from '../command-result.js';
 import { type AdminCall, createAdminCall } from '../shared/admin/admin-client.js';
-import { copyEnds, copyLogs, inCopy } from './copy-logs.js';
-import { fetchList, type RemoteLogs } from './remote-logs.js';
+import { copyEnd, copyLogs, inCopy, type IsEnough } from './copy-logs.js';
+import { reachesBackTo } from './log-since.js';
+import { assertOneKms, fetchList, type RemoteLogs } from './remote-logs.js';
 
 const SIGNALS = ['SIGINT', 'SIGTERM', 'SIGHUP'] as const;
 
@@ -16,6 +19,12 @@ export interface SourceOptions {
   readonly rootCa?: string;
 }
 
+/** The command, with what says how much of a log it needs. */
+type Reader =
+  | { readonly command: 'verify' }
+  | { readonly command: 'tail'; readonly releases: number }
+  | { readonly command: 'export'; readonly since: string | null };
+
 /** The logs that the KMS says it has, and the problems of fetching them. Both are empty without `--admin`. */
 type Fetched = Pick<RemoteLogs, 'logs' | 'problems'>;
 
@@ -23,16 +32,19 @@ export interface LogSource extends Fetched {
   readonly path: string;
   /** Fetches new records into `path`. */
   readonly refresh: () => Promise<Fetched>;
+  /** Fetches the earlier files that a temporary copy has left out. */
+  readonly complete: () => Promise<void>;
 }
 
 /**
  * Runs `read` on the files that a command names. With `--admin` they are a copy of the KMS's: in `path`, or temporary.
- * @param releases for `tail`, which needs only so many and no signature
+ * A temporary copy has only the files that the reader needs.
  * @throws CommandError
  */
 export async function onSource<T>(
   path: string | undefined,
-  { admin, rootCa, releases }: SourceOptions & { readonly releases?: number },
+  { admin, rootCa }: SourceOptions,
+  reader: Reader,
   output: CommandOutput,
   read: (source: LogSource) => Promise<T>,
 ): Promise<T> {
@@ -44,21 +56,38 @@ export async function onSource<T>(
     if (path === undefined) throw new CommandError('USAGE', 'name the folder of a log, or a KMS with --admin');
     if (rootCa !== undefined) throw new CommandError('USAGE', '--root-ca needs an https address in --admin');
     const nothing = { logs: [], problems: [] };
-    return read({ ...nothing, path, refresh: async () => nothing });
+    return read({ ...nothing, path, refresh: async () => nothing, complete: async () => undefined });
   }
   if (path === '-') throw new CommandError('USAGE', 'with --admin, the argument is a folder for the copy');
   const call = createAdminCall({ config: null, address: admin, rootCa: rootCa ?? null, warn });
-  const first = await logsOf(call, releases === undefined);
+  const first = await logsOf(call, reader.command !== 'tail');
+  // A verdict names its log, but the releases of one replica behind a balancer would pass for those of all.
+  if (reader.command !== 'verify') await assertOneKms(call);
   const use = async (folder: string): Promise<T> => {
     const copy = async (remote: RemoteLogs): Promise<Fetched> => {
       const found = await inCopy(folder, () => copyLogs(call, folder, remote, (note) => warn(`warning: ${note}`)));
       return { logs: remote.logs, problems: [...remote.problems, ...found] };
     };
-    if (path === undefined && releases !== undefined)
-      await inCopy(folder, () => copyEnds(call, folder, first, releases));
-    return read({ ...(await copy(first)), path: folder, refresh: async () => copy(await logsOf(call, false)) });
+    const copyEnds = async (endOf: (log: StoredLog) => IsEnough | Promise<IsEnough>): Promise<void> => {
+      if (path !== undefined) return;
+      for (const log of first.logs) await inCopy(folder, async () => copyEnd(call, folder, log, await endOf(log)));
+    };
+    if (reader.command === 'tail') await copyEnds(() => hasMoreThan(reader.releases));
+    const since = reader.command === 'export' ? reader.since : null;
+    if (since !== null) await copyEnds((log) => reachesBackTo(call, log, since));
+    return read({
+      ...(await copy(first)),
+      path: folder,
+      refresh: async () => copy(await logsOf(call, false)),
+      complete: () => copyEnds(() => () => false),
+    });
   };
   return path === undefined ? inTemporaryFolder(use) : use(path);
+}
+
+function hasMoreThan(releases: number): IsEnough {
+  let found = 0;
+  return (_name, bytes) => (found += releaseCountIn(bytes)) > releases;
 }
 
 async function logsOf(call: AdminCall, sign: boolean): Promise<RemoteLogs> {

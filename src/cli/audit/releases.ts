@@ -1,3 +1,4 @@
+import { join } from 'node:path';
 import { setTimeout as delay } from 'node:timers/promises';
 import { allowChecksWithoutBinding } from '../../lib/crypto/secp256k1-choice.js';
 import { hex, readHex } from '../../lib/encoding/hex.js';
@@ -5,15 +6,19 @@ import { isJsonObject } from '../../lib/encoding/json-fields.js';
 import { printable, printableJson } from '../../lib/encoding/printable.js';
 import { readTime } from '../../lib/encoding/time.js';
 import { CommandError } from '../../lib/errors/command-error.js';
+import { fileVersion } from '../../lib/files/bounded-file.js';
 import { logDirectories } from '../../kms/audit/epoch-logs.js';
 import { LogReader } from '../../kms/audit/log-reader.js';
 import { isRelease, lastOf, lastReleases, releasesIn } from '../../kms/audit/read-log.js';
 import { segmentNames } from '../../kms/audit/segment-files.js';
 import { type LogReport, verifyLog, type VerifyLogOptions } from '../../kms/audit/verify-log.js';
 import { type CommandOutput, type ExitStatus, printResult } from '../command-result.js';
+import { withoutProgress } from '../progress.js';
 import { readNamed } from '../run-command.js';
 import { onLog } from './log-directory.js';
 import { LogEvents, rollbackLine } from './log-events.js';
+import { withLogProgress } from './log-progress.js';
+import { firstFileSince } from './log-since.js';
 import { type LogSource, onSource, type SourceOptions } from './log-source.js';
 import { isProcessLog, processLogsIn } from './process-log-file.js';
 import { missingEnd } from './remote-logs.js';
@@ -48,6 +53,8 @@ interface Position {
 
 /** Milliseconds between two looks with `--follow`. */
 const FOLLOW_MS = 500;
+/** Milliseconds within which two changes of a file may get the same time, on any file system. */
+const SAME_TIME_MS = 2_000;
 
 /** `dstack audit tail`: the last releases, a line each. With `follow` it ends only with the process. */
 export async function tailAudit(
@@ -63,7 +70,7 @@ export async function tailAudit(
   };
   return printing(output, async (warn) => {
     if (!/^\d{1,9}$/.test(lines)) throw new CommandError('USAGE', '--lines is no number');
-    await onSource(path, { ...from, releases: Number(lines) }, output, (source) => tail(source, warn));
+    await onSource(path, from, { command: 'tail', releases: Number(lines) }, output, (source) => tail(source, warn));
   });
 
   async function tail(source: LogSource, warn: Warn): Promise<void> {
@@ -86,7 +93,7 @@ export async function tailAudit(
         if (isNeeded || found.some(({ event }) => event === 'rollback')) warn(log, reader, reader.end.count);
       }
       print(lastOf(inOrder(found), Number(lines)));
-      if (follow) await printNew(source, seen, print, warn);
+      if (follow) await withoutProgress(() => printNew(source, seen, print, warn));
     });
   }
 }
@@ -104,11 +111,13 @@ async function printNew(
   print: (releases: readonly Release[]) => void,
   warn: Warn,
 ): Promise<never> {
+  const isUnchanged = watchingFiles();
   for (; ; await delay(FOLLOW_MS)) {
     warn(directory, await refresh());
     for (const log of await logDirectories(directory)) {
       const { file, record } = seen.get(log) ?? { file: '', record: 0 };
       const names = (await segmentNames(log)).filter((name) => name >= file);
+      if (await isUnchanged(log, names)) continue;
       const reader = new LogReader();
       print((await releasesIn(log, names, reader)).filter(({ n }) => Number(n) > record));
       const { count } = reader.end;
@@ -120,7 +129,20 @@ async function printNew(
   }
 }
 
-/** `dstack audit export`: releases as lines of JSON. The log is verified on the way. */
+/** Returns a function that says whether the files of a log are as they were when it last returned false for that log. */
+function watchingFiles(): (log: string, names: readonly string[]) => Promise<boolean> {
+  const known = new Map<string, { readonly state: string; readonly since: number; isSettled: boolean }>();
+  return async (log, names) => {
+    const state = (await Promise.all(names.map((name) => fileVersion(join(log, name))))).join();
+    const last = known.get(log);
+    if (last?.state !== state) known.set(log, { state, since: performance.now(), isSettled: false });
+    else if (last.isSettled) return true;
+    else last.isSettled = performance.now() - last.since > SAME_TIME_MS;
+    return false;
+  };
+}
+
+/** `dstack audit export`: releases as lines of JSON. The files that are read are verified on the way. */
 export async function exportAudit(
   path: string | undefined,
   { appId, since, until, partial = false, ...place }: ExportOptions,
@@ -138,10 +160,15 @@ export async function exportAudit(
       const time = textOf(release['time']);
       if ((from === null || time >= from) && (to === null || time < to)) output.out(printableJson(release));
     };
-    await onSource(path, place, output, async (source) => {
+    await onSource(path, place, { command: 'export', since: from }, output, async (source) => {
       const options = { isPartial: partial, since: from };
-      if (await isProcessLog(source.path)) (await processReleases(source.path, options, warn)).forEach(onRelease);
-      else await exportFolder(source, { ...options, onRelease }, warn);
+      if (await isProcessLog(source.path))
+        return (await processReleases(source.path, options, warn)).forEach(onRelease);
+      const reports = await exportFolder(source, { ...options, onRelease }, from, warn);
+      if (isAppFound || from === null || reports.every(({ first }) => first === 1)) return;
+      // Nothing is printed yet, and only the earlier files can tell a quiet application from a mistyped id.
+      await source.complete();
+      await exportFolder(source, { ...options, onRelease }, null, warn);
     });
     // A mistyped id must not pass for an application that has got nothing.
     if (!isAppFound)
@@ -149,22 +176,28 @@ export async function exportAudit(
   });
 }
 
+/** @param skipsTo a time, to leave out the files before the one that holds it */
 function exportFolder(
   { path, logs, problems }: LogSource,
   options: Pick<VerifyLogOptions, 'isPartial' | 'since' | 'onRelease'>,
+  skipsTo: string | null,
   warn: Warn,
-): Promise<void> {
+): Promise<readonly LogReport[]> {
   warn(path, { problems });
   return onLog(path, async (directories) => {
     const events = new LogEvents();
     const reports: LogReport[] = [];
     for (const directory of directories) {
-      const report = await verifyLog({ ...options, directory, root: null, checkpoints: [], onEvent: events.add });
+      const from = skipsTo === null ? '' : await firstFileSince(directory, skipsTo);
+      const report = await withLogProgress('Exporting', (onFile) =>
+        verifyLog({ ...options, directory, from, root: null, checkpoints: [], onEvent: events.add, onFile }),
+      );
       warn(directory, report, report.last);
       warn(directory, { problems: missingEnd(report, logs) });
       reports.push(report);
     }
     if (!options.isPartial) warn(path, { problems: events.missingLogs(reports) });
+    return reports;
   });
 }
 

@@ -1,4 +1,5 @@
 import { Admin, type ReadAuditLogResponse } from '../../../gen/dstack/kms/v1/admin_pb.js';
+import type { LogPage, PageRequest } from '../../kms/audit/log-pages.js';
 import { firstRecordOf, MAX_SEGMENT } from '../../kms/audit/segment-files.js';
 import type { LogReport } from '../../kms/audit/verify-log.js';
 import { CommandError } from '../../lib/errors/command-error.js';
@@ -29,19 +30,32 @@ export async function fetchList(call: AdminCall, sign: boolean): Promise<RemoteL
   return list;
 }
 
-/** Asks again on new connections, since `call` refuses an answer of another KMS. @throws OtherReplica, CommandError */
+/**
+ * Asks again on new connections, since `call` refuses an answer of another KMS. The calls overlap, so only one of them
+ * gets the kept connection.
+ * @throws OtherReplica, CommandError
+ */
 export async function assertOneKms(call: AdminCall): Promise<void> {
-  for (let look = 0; look < LOOKS; look++) await fetchList(call, false);
+  await Promise.all(Array.from({ length: 1 + LOOKS }, () => fetchList(call, false)));
+}
+
+/** @throws CommandError */
+export async function fetchPage(
+  call: AdminCall,
+  request: Pick<PageRequest, 'rootEpoch' | 'file'> & Partial<PageRequest>,
+): Promise<LogPage> {
+  const page = await call(Admin.method.readAuditLog, request, CALL_MS);
+  const { size, previousFile, nextFile } = page;
+  if (size > MAX_SEGMENT || ![previousFile, nextFile].filter(Boolean).every(isFileName)) throw malformed();
+  if (previousFile >= request.file || (nextFile !== '' && nextFile <= request.file)) throw malformed();
+  return page;
 }
 
 /** The bytes of a file from `from` on; none if the KMS lacks it. @throws CommandError */
 export async function fetchFile(call: AdminCall, rootEpoch: number, file: string, from: number): Promise<RemoteFile> {
   const parts: Uint8Array[] = [];
   for (let offset = from; ;) {
-    const page = await call(Admin.method.readAuditLog, { rootEpoch, file, offset }, CALL_MS);
-    const { data, size, previousFile, nextFile } = withFields(page, 'data', 'size', 'previousFile', 'nextFile');
-    if (size > MAX_SEGMENT || ![previousFile, nextFile].filter(Boolean).every(isFileName)) throw malformed();
-    if (previousFile >= file || (nextFile !== '' && nextFile <= file)) throw malformed();
+    const { data, size, previousFile, nextFile } = await fetchPage(call, { rootEpoch, file, offset });
     if (data.length === 0 && (offset > from || offset < size))
       throw new CommandError('UNAVAILABLE', `${file} became shorter while it was read: run the command again`);
     parts.push(data);

@@ -14,6 +14,7 @@ import { checkpointIn, LogCheck, type LogReport } from '../../kms/audit/verify-l
 import { isJsonObject } from '../../lib/encoding/json-fields.js';
 import { DurableFiles } from '../../lib/files/durable-files.js';
 import { readWholeFile } from '../../lib/files/read-file.js';
+import { withLogProgress } from './log-progress.js';
 
 export const VERIFIED_FILE = 'verified.json';
 /** Milliseconds of verification that an interruption may cost. */
@@ -41,7 +42,6 @@ interface VerifyRestOptions {
   readonly deleted: number;
   /** True to read the verified files again too. */
   readonly isFull?: boolean;
-  readonly onFile?: (name: string) => void;
   readonly onUnsigned?: (record: LogRecord) => void;
 }
 
@@ -69,7 +69,7 @@ export async function verifiedPart(directory: string, root: string | null): Prom
 export async function verifyRest(
   directory: string,
   part: VerifiedPart,
-  { deleted, isFull = false, onFile, onUnsigned = () => undefined }: VerifyRestOptions,
+  { deleted, isFull = false, onUnsigned = () => undefined }: VerifyRestOptions,
 ): Promise<LogReport> {
   const { log, root, end: known } = part;
   const all = await segmentNames(directory);
@@ -111,15 +111,18 @@ export async function verifyRest(
       .catch(() => undefined);
   };
   const check = new LogCheck({ root: root || null, checkpoints: [], isPartial: true, onSigned, onUnsigned });
-  let savedAt = performance.now();
-  for (const name of names) {
-    onFile?.(name);
-    stamps.set(name, stampOf(directory, name));
-    check.file(name, await readLogFile(directory, name), name === names.at(-1));
-    if (performance.now() - savedAt < SAVE_MS) continue;
-    await save();
-    savedAt = performance.now();
-  }
+  await withLogProgress('Verifying', async (onFile) => {
+    const lastName = names.at(-1) ?? '';
+    let savedAt = performance.now();
+    for (const name of names) {
+      onFile(name, lastName);
+      stamps.set(name, stampOf(directory, name));
+      check.file(name, await readLogFile(directory, name), name === lastName);
+      if (performance.now() - savedAt < SAVE_MS) continue;
+      await save();
+      savedAt = performance.now();
+    }
+  });
   await save();
   const report = check.report();
   if (isLinked || report.problems.length > 0) return report;
@@ -127,18 +130,16 @@ export async function verifyRest(
 }
 
 /** Rotations decide by the summary, so it must have the verified records before their files leave. */
-export async function summarizeVerified(
-  directory: string,
-  { first, problems }: LogReport,
-  onFile?: (name: string) => void,
-): Promise<void> {
-  const inSteps = async (): Promise<boolean> => {
-    for (let through = ''; ; onFile?.(through)) {
-      const { nextFile, isWhole } = await summarize(directory, { through });
-      if (nextFile === null) return isWhole;
-      through = nextFile;
-    }
-  };
+export async function summarizeVerified(directory: string, { first, problems }: LogReport): Promise<void> {
+  const lastName = (await segmentNames(directory)).at(-1) ?? '';
+  const inSteps = (): Promise<boolean> =>
+    withLogProgress('Summarizing', async (onFile) => {
+      for (let through = ''; ; onFile(through, lastName)) {
+        const { nextFile, isWhole } = await summarize(directory, { through });
+        if (nextFile === null) return isWhole;
+        through = nextFile;
+      }
+    });
   if ((await inSteps()) || first > 1 || problems.length > 0) return;
   // The files are whole, so the summary is from a time when one was missing or damaged.
   await rm(join(directory, SUMMARY_FILE)).then(inSteps, () => undefined);

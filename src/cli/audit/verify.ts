@@ -9,6 +9,7 @@ import { table } from '../table.js';
 import { type Checkpoint, checkpointsFrom } from './checkpoints.js';
 import { onLog } from './log-directory.js';
 import { acknowledgementLine, LogEvents, restoreLines, rollbackLine } from './log-events.js';
+import { withLogProgress } from './log-progress.js';
 import { onSource, type SourceOptions } from './log-source.js';
 import { isProcessLog, processLogsIn } from './process-log-file.js';
 import { missingEnd } from './remote-logs.js';
@@ -45,12 +46,18 @@ export async function verifyAudit(
     const sources = await Promise.all(checkpoint.map(async (name) => ({ name, found: await checkpointsFrom(name) })));
     const checkpoints = sources.flatMap(({ found }) => found);
     const events = new LogEvents();
-    const reports = await onSource(directory, source, output, async ({ path, logs, problems }) => {
-      const verify = (await isProcessLog(path)) ? verifyProcessLogs : verifyFolder;
-      const found = await verify(path, { roots, checkpoints, partial, events });
-      const ends = found.flatMap((report) => missingEnd(report, logs));
-      return withAbsentLogs(withProblems(found, [...problems, ...ends]), sources);
-    });
+    const reports = await onSource(
+      directory,
+      source,
+      { command: 'verify' },
+      output,
+      async ({ path, logs, problems }) => {
+        const verify = (await isProcessLog(path)) ? verifyProcessLogs : verifyFolder;
+        const found = await verify(path, { roots, checkpoints, partial, events });
+        const ends = found.flatMap((report) => missingEnd(report, logs));
+        return withAbsentLogs(withProblems(found, [...problems, ...ends]), sources);
+      },
+    );
     const { restores, rollbacks, acknowledgements } = events;
     const others = new Set(checkpoints.map(({ log }) => log).filter((log) => !isAmong(reports, log)));
     const isWhole = reports.every(({ problems }) => problems.length === 0);
@@ -113,14 +120,17 @@ function verifyFolder(
     const hasAll = roots.length === logs.length;
     const reports = await Promise.all(
       logs.map((log, at) =>
-        verifyLog({
-          directory: log,
-          root: hasAll ? (roots[at] ?? null) : null,
-          checkpoints,
-          isPartial: partial,
-          isRetired: at < logs.length - 1,
-          onEvent: events.add,
-        }),
+        withLogProgress('Verifying', (onFile) =>
+          verifyLog({
+            directory: log,
+            root: hasAll ? (roots[at] ?? null) : null,
+            checkpoints,
+            isPartial: partial,
+            isRetired: at < logs.length - 1,
+            onEvent: events.add,
+            onFile,
+          }),
+        ),
       ),
     );
     const unfound = hasAll ? [] : roots.filter((key) => !reports.some(({ root }) => root === key));

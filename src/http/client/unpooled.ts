@@ -13,7 +13,7 @@ import { USER_AGENT } from './user-agent.js';
 
 export interface UnpooledRequest {
   /** Sent with POST; null for GET. */
-  readonly body: string | null;
+  readonly body: string | Uint8Array | null;
   readonly headers: Readonly<Record<string, string>>;
   readonly maxBytes: number;
   /** Has the deadline. */
@@ -27,6 +27,8 @@ export interface UnpooledResponse {
   readonly retryAfterMs?: number;
   /** The header `Date`, if the server sent it. */
   readonly date?: string;
+  /** The header `Content-Type`, if the server sent it. */
+  readonly contentType?: string;
   /** The header `dstack-replica`, if the server sent it. */
   readonly replica?: string;
 }
@@ -69,7 +71,12 @@ function exchange(
     request.on('error', reject).once('close', closed);
     request.once('response', (response) => {
       request.off('close', closed);
-      const { 'retry-after': after = '', date = '', 'dstack-replica': replica } = response.headers;
+      const {
+        'retry-after': after = '',
+        date = '',
+        'content-type': contentType,
+        'dstack-replica': replica,
+      } = response.headers;
       const pause = retryAfterMs({ 'retry-after': after, date });
       const head = { status: response.statusCode ?? 0, ...(pause === null ? {} : { retryAfterMs: pause }) };
       // Node takes an answer without a length for complete however it ends, so the request's errors still count.
@@ -78,6 +85,7 @@ function exchange(
           resolve({
             ...head,
             ...(date === '' ? {} : { date }),
+            ...(contentType !== undefined && { contentType }),
             ...(typeof replica === 'string' && { replica }),
             body: bytes,
           }),
@@ -126,23 +134,13 @@ export type ServerAuthority = Required<Pick<ConnectionOptions, 'ca' | 'checkServ
 /** The server's certificate was refused, and nothing was sent. */
 export class ServerNotTrusted extends Error {}
 
-/**
- * One request on a new connection to an https URL, which is sent only after the server's certificate has verified.
- * @throws ServerNotTrusted; as `requestOver`
- */
-export async function requestVerified(
-  url: URL,
-  request: UnpooledRequest,
-  authority: ServerAuthority,
-): Promise<UnpooledResponse> {
-  const socket = await connect(url, null, request.signal, authority);
-  try {
-    if (!(socket instanceof TLSSocket)) throw new TypeError('the URL must begin with https://');
-    if (!socket.authorized) throw new ServerNotTrusted(String(socket.authorizationError));
-    return await requestOver(socket, url, request);
-  } finally {
-    socket.destroy();
-  }
+/** A new connection to an https URL, whose server's certificate has verified. @throws ServerNotTrusted */
+export async function connectVerified(url: URL, signal: AbortSignal, authority: ServerAuthority): Promise<Socket> {
+  const socket = await connect(url, null, signal, authority);
+  if (socket instanceof TLSSocket && socket.authorized) return socket;
+  socket.destroy();
+  if (socket instanceof TLSSocket) throw new ServerNotTrusted(String(socket.authorizationError));
+  throw new TypeError('the URL must begin with https://');
 }
 
 async function connect(

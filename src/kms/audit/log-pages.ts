@@ -33,6 +33,14 @@ export interface LogList {
   readonly problems: string[];
 }
 
+export interface PageRequest {
+  readonly rootEpoch: number;
+  readonly file: string;
+  readonly offset: number;
+  /** Bytes; 0 for a whole page. */
+  readonly limit: number;
+}
+
 export interface LogPage {
   readonly data: Uint8Array;
   /** Bytes of the file without its unused room; 0 if there is no such file. */
@@ -78,7 +86,7 @@ export async function listLogs({ directory, writers }: OwnLogs, sign: boolean): 
 /** Serves the bytes as they are on the disk, also damaged ones: the reader verifies them. @throws ServiceError */
 export async function readPage(
   { directory: base, writers }: OwnLogs,
-  { rootEpoch, file: name, offset }: { readonly rootEpoch: number; readonly file: string; readonly offset: number },
+  { rootEpoch, file: name, offset, limit }: PageRequest,
 ): Promise<LogPage> {
   if (firstRecordOf(name) === null) throw invalidArgument('file must have the form audit-<15 digits>.jsonl');
   if (base === null) throw invalidArgument('this KMS keeps no audit log on a disk');
@@ -98,7 +106,7 @@ export async function readPage(
     const written = writers.get(rootEpoch)?.openFile;
     const { size: onDisk } = await file.stat();
     const size = written?.name === name ? Math.min(written.bytes, onDisk) : await usedBytes(file, onDisk);
-    const buffer = Buffer.alloc(Math.max(0, Math.min(PAGE_BYTES, size - offset)));
+    const buffer = Buffer.alloc(Math.max(0, Math.min(PAGE_BYTES, limit || PAGE_BYTES, size - offset)));
     const { bytesRead } = await file.read(buffer, 0, buffer.length, offset);
     return { ...around, data: buffer.subarray(0, bytesRead), size };
   } finally {

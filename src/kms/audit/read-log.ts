@@ -9,7 +9,7 @@ import { MAX_SEGMENT, segmentNames } from './segment-files.js';
 
 const READS = 3;
 /** Bytes that hold the first record of a file. */
-const HEADER_BYTES = 2048;
+export const HEADER_BYTES = 2048;
 /** Bytes of the longest line that `readLines` passes on whole. */
 const LINE_BYTES = 1024 * 1024;
 /** Bytes of lines between two turns of the event loop: about a millisecond of work. */
@@ -25,7 +25,11 @@ export async function readPart(path: string, offset: number, length: number): Pr
 }
 
 export async function firstRecordIn(path: string): Promise<LogRecord> {
-  const bytes = await readPart(path, 0, HEADER_BYTES);
+  return firstRecordOfBytes(await readPart(path, 0, HEADER_BYTES));
+}
+
+/** It has no members if it cannot be read. */
+export function firstRecordOfBytes(bytes: Buffer): LogRecord {
   return parseRecord(bytes.toString('utf8', 0, Math.max(0, bytes.indexOf('\n')))) ?? {};
 }
 
@@ -102,11 +106,17 @@ export async function lastReleases(
   const all = await segmentNames(directory);
   for (const name of all.toReversed()) {
     if (names.unshift(name) === all.length) break;
-    const bytes = await readLogFile(directory, name);
-    for (let at = 0; (at = bytes.indexOf(',"release":"', at + 1)) !== -1;) lines++;
+    lines += releaseCountIn(await readLogFile(directory, name));
     if (lines >= count) break;
   }
   return lastOf(await releasesIn(directory, names, reader), count);
+}
+
+/** The number of releases in a file, of which none is checked. */
+export function releaseCountIn(bytes: Buffer): number {
+  let count = 0;
+  for (let at = 0; (at = bytes.indexOf(',"release":"', at + 1)) !== -1;) count++;
+  return count;
 }
 
 /** The records from the last `count` releases on. */

@@ -37,6 +37,13 @@ export interface VerifyLogOptions {
   readonly onUnsigned?: (record: LogRecord) => void;
 }
 
+interface FileOptions {
+  /** The files before this one count as moved away. */
+  readonly from?: string;
+  /** Called before each file is read. */
+  readonly onFile?: (name: string, lastName: string) => void;
+}
+
 export interface RecordRange {
   readonly first: number;
   readonly last: number;
@@ -70,10 +77,14 @@ export interface LogReport {
 }
 
 /** Checks every record of a log against the one before it, the signatures in it, and positions kept elsewhere. */
-export async function verifyLog(options: VerifyLogOptions): Promise<LogReport> {
+export async function verifyLog({ from = '', onFile, ...options }: VerifyLogOptions & FileOptions): Promise<LogReport> {
   const check = new LogCheck(options);
-  const names = await segmentNames(options.directory);
-  for (const name of names) check.file(name, await readLogFile(options.directory, name), name === names.at(-1));
+  const names = (await segmentNames(options.directory)).filter((name) => name >= from);
+  const lastName = names.at(-1) ?? '';
+  for (const name of names) {
+    onFile?.(name, lastName);
+    check.file(name, await readLogFile(options.directory, name), name === lastName);
+  }
   return check.report();
 }
 

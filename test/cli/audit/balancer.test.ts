@@ -52,25 +52,28 @@ describe.each([
     const places = backends();
     const round = () => tcpBalancer((n) => places[(first + n) % 3]);
     const [copy, direct] = [newFolder(), await tcpBalancer(() => places[0])];
-    expect(await verify(copy, await round())).toEqual(SEVERAL);
+    const [forExport, forTail] = [await round(), await round()];
+    expect(await printed((io) => exportAudit(copy, { admin: forExport }, io))).toEqual(SEVERAL);
+    const tail = { lines: '5', follow: false, json: false, admin: forTail };
+    expect(await printed((io) => tailAudit(undefined, tail, io))).toEqual(SEVERAL);
     expect(namesIn(copy)).toEqual([]);
 
     const whole = { status: 0, err: '' };
     expect(await verify(copy, direct)).toMatchObject(whole);
     const saved = [namesIn(copy), linesOf(copy)];
-    expect(await verify(copy, await round())).toEqual(SEVERAL);
-    const [forExport, forTail] = [await round(), await round()];
-    expect(await printed((io) => exportAudit(copy, { admin: forExport }, io))).toEqual(SEVERAL);
-    const tail = { lines: '5', follow: false, json: false, admin: forTail };
-    expect(await printed((io) => tailAudit(undefined, tail, io))).toEqual(SEVERAL);
-    await expect(saveLogs(callAt(await round()), copy, [root])).rejects.toBeInstanceOf(OtherReplica);
+    // One connection reaches one replica, so only the copy of another one shows the balancer.
+    const isOwn = first === 0;
+    expect(await verify(copy, await round())).toMatchObject(isOwn ? whole : SEVERAL);
     expect([namesIn(copy), linesOf(copy)]).toEqual(saved);
+    const failure = await saveLogs(callAt(await round()), copy, [root]).catch((error: unknown) => error);
+    expect(failure instanceof OtherReplica).toBe(!isOwn);
+    expect(linesOf(copy)).toEqual(saved[1]);
     expect(await verify(copy, direct)).toMatchObject(whole);
   });
 
   it('store nothing when the address changes its replica inside a file', async () => {
     const [[a, b], copy] = [backends(), newFolder()];
-    expect(await verify(copy, await tcpBalancer((n) => (n < 2 ? a : b)))).toEqual(SEVERAL);
+    expect(await verify(copy, await tcpBalancer((n) => (n === 0 ? a : b), 100_000))).toEqual(SEVERAL);
     expect(namesIn(copy)).toEqual([]);
   });
 });
@@ -81,7 +84,7 @@ it('tells of a moved copy although the command fails afterwards', async () => {
     const copy = newFolder();
     await verify(copy, `unix:${a}`);
     const isMoved = (): boolean => namesIn(copy).some((name) => name.startsWith('earlier-'));
-    return { copy, admin: await tcpBalancer(() => (isMoved() ? undefined : b)) };
+    return { copy, admin: await tcpBalancer(() => (isMoved() ? undefined : b), 100_000) };
   };
   const [first, second] = [await failingAfterMove(), await failingAfterMove()];
   const warning = ({ copy }: typeof first): unknown => containing(`the saved one is now in ${copy}/earlier-`);

@@ -5,6 +5,7 @@ import { afterEach, expect, it, vi } from 'vitest';
 import { saveLogs } from '../../../src/cli/audit/fetch-logs.js';
 import { verifyAudit } from '../../../src/cli/audit/verify.js';
 import { acknowledge } from '../../../src/cli/kms/acknowledge.js';
+import type { AdminCall } from '../../../src/cli/shared/admin/admin-client.js';
 import { NO_RECORDS, recordLine, statedEnd } from '../../../src/kms/audit/chain.js';
 import { firstRecordOf } from '../../../src/kms/audit/segment-files.js';
 import { summarize } from '../../../src/kms/audit/summary.js';
@@ -29,10 +30,14 @@ async function savedKms() {
   const copy = kms.path('copy');
   const save = async () => {
     const roots = (await kms.epochs()).epochs.map((root) => root.k256_pubkey);
-    const steps: string[] = [];
-    return { ...(await saveLogs(kms.call, copy, roots, (step, _, record) => steps.push(`${step} ${record}`))), steps };
+    const fetched = new Set<unknown>();
+    const call: AdminCall = (method, request, timeoutMs) => {
+      if (request !== undefined && 'file' in request) fetched.add(request['file']);
+      return kms.call(method, request, timeoutMs);
+    };
+    return { ...(await saveLogs(call, copy, roots)), fetched: [...fetched] };
   };
-  expect(await save()).toMatchObject({ problems: [], steps: { length: 6 } });
+  expect(await save()).toMatchObject({ problems: [], fetched: { length: 3 }, logs: [{ from: 1 }] });
   const [first = '', middle = '', last = ''] = filesOf(copy);
   return { kms, copy, save, first, middle, last };
 }
@@ -40,11 +45,11 @@ async function savedKms() {
 it('reads only the last verified file again, unless an earlier one has changed', async () => {
   const { kms, copy, save, first, middle, last } = await savedKms();
   await kms.key(APP);
-  const steps = [`fetching ${startOf(last)}`, `verifying ${startOf(last)}`];
+  const [fetched, from] = [[basename(last)], startOf(last)];
   expect(await save()).toMatchObject({
     problems: [],
-    steps,
-    logs: [{ first: 1, end: { count: linesOf(copy).length } }],
+    fetched,
+    logs: [{ first: 1, from, end: { count: linesOf(copy).length } }],
   });
   // Release 0.4 keeps neither file.
   for (const name of ['verified.json', 'summary']) rmSync(join(copy, name));
@@ -72,7 +77,7 @@ it('reads only the last verified file again, unless an earlier one has changed',
 
   // Damage that keeps the size and the time shows in a full verification, and before the KMS deletes anything.
   write(bytes.replace('"peer"', '"pear"'), 2);
-  expect(await save()).toMatchObject({ problems: [], steps });
+  expect(await save()).toMatchObject({ problems: [], fetched, logs: [{ from }] });
   const options = { root: [], checkpoint: [], partial: false, json: false };
   expect(await printed((io) => verifyAudit(copy, options, io))).toMatchObject({ status: 1 });
   await expect(acknowledge(kms.call, { archived: copy })).rejects.toThrow('is not whole');

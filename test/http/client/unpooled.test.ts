@@ -1,6 +1,6 @@
 import { checkServerIdentity } from 'node:tls';
 import { expect, it, onTestFinished } from 'vitest';
-import { requestVerified, ServerNotTrusted } from '../../../src/http/client/unpooled.js';
+import { connectVerified, lastRequestOver, ServerNotTrusted } from '../../../src/http/client/unpooled.js';
 import { listenTls } from '../../../src/http/listen/tls.js';
 import { serverIdentity, temporaryCa } from '../../support/http/certificates.js';
 import { baseUrlOf, handlerOf } from '../../support/http/fixture.js';
@@ -23,11 +23,12 @@ it.each([
   );
   onTestFinished(() => listener.stop(0));
   const url = new URL('/prpc/GetKey?name=a', baseUrlOf(listener, 'https'));
-  await expect(requestVerified(url, request, { ...authority, ...change })).rejects.toMatchObject({
+  await expect(connectVerified(url, request.signal, { ...authority, ...change })).rejects.toMatchObject({
     constructor: ServerNotTrusted,
     message: reason,
   });
-  expect([(await requestVerified(url, request, authority)).status, calls]).toEqual([200, 1]);
+  const socket = await connectVerified(url, request.signal, authority);
+  expect([(await lastRequestOver(socket, url, request)).status, calls]).toEqual([200, 1]);
 });
 
 it.each([
@@ -36,6 +37,8 @@ it.each([
 ])('a verified request is not sent over %s', async (scheme, text) => {
   const server = await startFakeServer();
   onTestFinished(server.close);
-  await expect(requestVerified(new URL(server.url.replace('http', scheme)), request, authority)).rejects.toThrow(text);
+  await expect(connectVerified(new URL(server.url.replace('http', scheme)), request.signal, authority)).rejects.toThrow(
+    text,
+  );
   expect(server.asked).toEqual([]);
 });

@@ -3,6 +3,7 @@ import { Admin } from '../../../gen/dstack/kms/v1/admin_pb.js';
 import { type AdminCall, type AdminPlace, createAdminCall } from '../../../src/cli/shared/admin/admin-client.js';
 import { decodeResponse, encodeRequest, sentJson } from '../../../src/cli/shared/admin/prpc-messages.js';
 import { decodePrpcJson } from '../../../src/http/prpc/decode-json.js';
+import { encodePrpcJson } from '../../../src/http/prpc/encode-json.js';
 
 /** A call of Admin as it is on the wire: a method's name, and JSON both ways. */
 export type JsonCall = (
@@ -21,7 +22,10 @@ export function eitherCall(place: AdminPlace): AdminCall & JsonCall {
     if (typeof method !== 'string') return createAdminCall(place)(method, message, timeoutMs);
     const known = Admin.methods.find(({ name }) => name === method) ?? { ...Admin.method.reload, name: method };
     const request = message ? decodePrpcJson(known.input, JSON.stringify(message)) : create(known.input);
-    return sentJson(await createAdminCall(place)(known as DescMethodUnary, request, timeoutMs));
+    const response = await createAdminCall(place)(known as DescMethodUnary, request, timeoutMs);
+    // A page of a log has come in protobuf.
+    const isPage = method === 'ReadAuditLog' && Boolean(message?.['file']);
+    return isPage ? JSON.parse(encodePrpcJson(known.output, response)) : sentJson(response);
   };
   return call as AdminCall & JsonCall;
 }

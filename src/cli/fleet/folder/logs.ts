@@ -9,6 +9,7 @@ import { headerOfFile } from '../../../kms/audit/read-log.js';
 import { type LogSummary, summarize } from '../../../kms/audit/summary.js';
 import { SUMMARY_FILE } from '../../../kms/audit/summary-file.js';
 import { inCopy, mergeFiles } from '../../audit/copy-logs.js';
+import { withLogProgress } from '../../audit/log-progress.js';
 import { keepJson, readKeptJson } from '../../shared/fleet-folder/disk.js';
 import { auditFolder, type Folder, logFolder } from '../../shared/fleet-folder/paths.js';
 
@@ -65,7 +66,7 @@ export async function summariesIn(folders: readonly string[]): Promise<Map<strin
   const summaries = new Map<string, LogSummary>();
   for (const cwd of folders)
     for (const log of new Set(globSync(`{,epoch-*/}{audit-*.jsonl,${SUMMARY_FILE}}`, { cwd }).map(dirname)))
-      summaries.set(join(cwd, log), await summarize(join(cwd, log)));
+      summaries.set(join(cwd, log), await withLogProgress('Summarizing', () => summarize(join(cwd, log))));
   return summaries;
 }
 

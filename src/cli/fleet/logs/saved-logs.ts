@@ -1,11 +1,11 @@
 // Keeps copies of the replicas' audit logs in the fleet's folder, and says what they show and what they lack.
-import { Admin } from '../../../../gen/dstack/kms/v1/admin_pb.js';
 import { logDirectory } from '../../../kms/audit/epoch-logs.js';
 import type { Fact, LogFacts } from '../../../kms/audit/log-facts.js';
 import { type StoredLog, storedLogs } from '../../../kms/audit/log-pages.js';
 import { readLogFile } from '../../../kms/audit/read-log.js';
 import { messageChain } from '../../../lib/errors/base.js';
 import { type SavedLog, saveLogs } from '../../audit/fetch-logs.js';
+import { fetchPage } from '../../audit/remote-logs.js';
 import { verifiedPart } from '../../audit/verified-part.js';
 import { terminalIo } from '../../terminal-io.js';
 import { BACKUP, type Finding, finding } from '../finding.js';
@@ -28,9 +28,6 @@ import { commandDuring, partialCopyText } from '../leak/open-leak.js';
 import type { Administered } from '../state/replicas.js';
 import { refused, type Run, warn } from '../run.js';
 
-/** Milliseconds between two lines of progress. */
-const PROGRESS_MS = 5_000;
-
 /**
  * Fetches and verifies the new records of a replica's audit log. Returns null if the replica keeps no log on a disk.
  * @throws CommandError REFUSED unless the log verifies
@@ -41,7 +38,7 @@ export async function saveLogOf(run: Run, replica: Administered): Promise<readon
   const folder = logFolder(fleet, name);
   say(`Saving and verifying the audit log of ${name}.`);
   const roots = trustedRoots(fleet).map(({ k256_pubkey }) => k256_pubkey);
-  const saved = await saveLogs(port.call, folder, roots, progressPrinter(name));
+  const saved = await saveLogs(port.call, folder, roots);
   for (const note of saved?.notes ?? []) say(`Warning: ${name}: ${note}.`);
   const hasGap = await warnOfGaps(run, name);
   const problems = saved?.problems ?? [];
@@ -61,27 +58,11 @@ export async function saveLogOf(run: Run, replica: Administered): Promise<readon
       warn(run, finding('LOG_INCOMPLETE', name, [text, howToReturnFiles(fleet, name)]));
     }
     if (from > first)
-      printProgress(
-        name,
-        rootEpoch,
-        `verified records ${from} to ${end.count} now, and ${first} to ${from - 1} earlier`,
+      terminalIo().err(
+        `  ${name}, root epoch ${rootEpoch}: verified records ${from} to ${end.count} now, and ${first} to ${from - 1} earlier`,
       );
   }
   return saved?.logs ?? null;
-}
-
-function printProgress(name: string, rootEpoch: number, text: string): void {
-  terminalIo().err(`  ${name}, root epoch ${rootEpoch}: ${text}`);
-}
-
-/** Returns a listener that prints the record at hand every few seconds. */
-function progressPrinter(name: string): (step: string, rootEpoch: number, record: number, total: number) => void {
-  let printedAt = performance.now();
-  return (step, rootEpoch, record, total) => {
-    if (performance.now() - printedAt < PROGRESS_MS) return;
-    printedAt = performance.now();
-    printProgress(name, rootEpoch, `${step} record ${record}${total >= record ? ` of ${total}` : ''}`);
-  };
 }
 
 /**
@@ -254,7 +235,7 @@ async function lacksLastRecordOf({ port }: Administered, folder: string, saved: 
   const bytes = await readLogFile(logDirectory(folder, rootEpoch), file);
   // The last record begins after the last line break but one.
   const offset = bytes.lastIndexOf('\n', -2) + 1;
-  const { data } = await port.call(Admin.method.readAuditLog, { rootEpoch, file, offset });
+  const { data } = await fetchPage(port.call, { rootEpoch, file, offset });
   return !bytes.subarray(offset).equals(data.subarray(0, bytes.length - offset));
 }
 

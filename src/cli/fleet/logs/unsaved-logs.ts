@@ -1,8 +1,8 @@
 // Finds out whether the fleet's folder has all that the replicas had recorded by some moment.
-import { Admin } from '../../../../gen/dstack/kms/v1/admin_pb.js';
 import { logDirectory } from '../../../kms/audit/epoch-logs.js';
 import { type StoredLog, storedLogs } from '../../../kms/audit/log-pages.js';
 import { readLogFile } from '../../../kms/audit/read-log.js';
+import { fetchPage } from '../../audit/remote-logs.js';
 import { logFolder } from '../../shared/fleet-folder/paths.js';
 import { type Administered, answersOnAdminPort, type Replica } from '../state/replicas.js';
 import type { Run } from '../run.js';
@@ -34,8 +34,8 @@ async function firstUnsavedTime(folder: string, { port }: Administered, served: 
   if (saved !== undefined && saved.lastFile < firstFile) return Number.NaN;
   const file = saved?.lastFile ?? firstFile;
   const offset = saved === undefined ? 0 : (await readLogFile(logDirectory(folder, rootEpoch), file)).length;
-  let page = await port.call(Admin.method.readAuditLog, { rootEpoch, file, offset });
+  let page = await fetchPage(port.call, { rootEpoch, file, offset });
   if (page.data.length === 0 && page.nextFile !== '')
-    page = await port.call(Admin.method.readAuditLog, { rootEpoch, file: page.nextFile });
+    page = await fetchPage(port.call, { rootEpoch, file: page.nextFile });
   return page.data.length === 0 ? Infinity : Date.parse(TIME.exec(Buffer.from(page.data).toString())?.[1] ?? '');
 }

@@ -1,8 +1,9 @@
 // Holds the activation of a root back until the agents can know its CA.
 import { setTimeout as delay } from 'node:timers/promises';
-import { Admin } from '../../../../gen/dstack/kms/v1/admin_pb.js';
 import type { StoredLog } from '../../../kms/audit/log-pages.js';
 import { parseRecord } from '../../../kms/audit/segment.js';
+import { fetchPage } from '../../audit/remote-logs.js';
+import { withProgress } from '../../progress.js';
 import type { FleetFile } from '../../shared/fleet-file/fleet-file.js';
 import { timeOn } from './preparation.js';
 import type { Administered } from '../state/replicas.js';
@@ -30,7 +31,7 @@ export async function waitForAgents(
   if (!(await Promise.all(answers)).includes(true)) return;
   const waitMs = Math.max(0, leftMs());
   say(`Waiting ${Math.ceil(waitMs / 1000)} seconds, until every agent knows the CA of the new root.`);
-  await delay(waitMs);
+  await withProgress('Waiting for the agents', () => delay(waitMs));
 }
 
 /** In seconds. An adopted replica may have another one than fleet.toml. */
@@ -54,9 +55,9 @@ async function mayShowSvid(
   const { rootEpoch } = log;
   let left = TAIL_BYTES;
   for (let file = log.lastFile; file !== '';) {
-    let page = await port.call(Admin.method.readAuditLog, { rootEpoch, file });
+    let page = await fetchPage(port.call, { rootEpoch, file });
     const offset = Math.max(0, page.size - left);
-    if (offset > 0) page = await port.call(Admin.method.readAuditLog, { rootEpoch, file, offset });
+    if (offset > 0) page = await fetchPage(port.call, { rootEpoch, file, offset });
     for (const line of Buffer.from(page.data).toString().split('\n').toReversed()) {
       const record = parseRecord(line);
       if (Date.parse(String(record?.['time'])) < since) return false;

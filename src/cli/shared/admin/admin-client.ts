@@ -1,18 +1,26 @@
-import type { DescMessage, DescMethodUnary, MessageInitShape, MessageShape } from '@bufbuild/protobuf';
-import type { FetchRootEpochsRequest } from '../../../../gen/dstack/kms/v1/admin_pb.js';
+import {
+  create,
+  type DescMessage,
+  type DescMethodUnary,
+  type MessageInitShape,
+  type MessageShape,
+  toBinary,
+} from '@bufbuild/protobuf';
+import { Admin, type FetchRootEpochsRequest } from '../../../../gen/dstack/kms/v1/admin_pb.js';
 import { saysNoSuchMethod } from '../../../client/upstream-sentences.js';
 import { adminSocketOf, adminTokenIn } from '../../../kms/config/admin-config.js';
 import { sourceOf } from '../../../lib/config/config-files.js';
 import { readKmsConfig } from '../../../kms/config/kms-config.js';
 import { CommandError } from '../../../lib/errors/command-error.js';
 import { ConfigError } from '../../../lib/errors/config-error.js';
+import { KeptConnection } from '../../../http/client/kept-connection.js';
 import { readPrpcResponse } from '../../../http/client/prpc-response.js';
 import { ServerNotTrusted } from '../../../http/client/unpooled.js';
 import { REPLICA_HEADER } from '../../../http/one-replica.js';
-import { callUrl } from '../../call-url.js';
+import { BINARY_TYPE, callUrl } from '../../call-url.js';
 import { adminAuthority } from './admin-trust.js';
 import { chosenKmsConfig, wantsDevelopmentKms } from './chosen-config.js';
-import { decodeResponse, encodeRequest } from './prpc-messages.js';
+import { binaryErrorIn, decodeResponse, encodeRequest } from './prpc-messages.js';
 
 /** Milliseconds. */
 const CALL_MS = 10_000;
@@ -44,7 +52,12 @@ export class OtherReplica extends CommandError {
   }
 }
 
-/** One call of the Admin service. All calls go to one replica. @throws CommandError */
+/**
+ * One call of the Admin service. All calls go to one replica. A log takes thousands of calls of `ReadAuditLog`, so those
+ * share a connection unless they overlap, and their pages travel in protobuf. Any other call has a connection of its own,
+ * and is never sent twice.
+ * @throws CommandError
+ */
 export type AdminCall = <I extends DescMessage, O extends DescMessage>(
   method: DescMethodUnary<I, O>,
   request?: MessageInitShape<I>,
@@ -76,13 +89,17 @@ export function createAdminCall({
     hasWarned = true;
   };
   let expected: string | null | undefined = replica;
+  const logConnection = new KeptConnection();
   return async (rpc, request, timeoutMs = CALL_MS) => {
     const method = rpc.name;
-    const url = new URL(`/prpc/Admin.${method}?json`, origin);
+    const readsLog = method === Admin.method.readAuditLog.name;
+    const isPage = readsLog && Boolean(Reflect.get(request ?? {}, 'file'));
+    const url = new URL(`/prpc/Admin.${method}${isPage ? '' : '?json'}`, origin);
     const secrets = [token, url.password, ...SECRET_FIELDS.map((name): unknown => Reflect.get(request ?? {}, name))];
     const answer = await callUrl(url, {
       authority: adminAuthority(url, rootCa, secrets.some(Boolean), warnOnce),
-      message: encodeRequest(rpc, request),
+      message: isPage ? toBinary(rpc.input, create(rpc.input, request)) : encodeRequest(rpc, request),
+      kept: readsLog ? logConnection : null,
       socket,
       headers: {
         ...(token !== null && { 'x-admin-token': token }),
@@ -102,7 +119,11 @@ export function createAdminCall({
       );
     });
     const shown = socket === null ? url.origin : place;
-    const { fields, error } = readPrpcResponse(answer.body);
+    // A refusal that comes before the method, such as that of the token, is JSON in any case.
+    const isBinary = isPage && answer.contentType === BINARY_TYPE;
+    const { fields, error } = isBinary
+      ? { fields: answer.body, error: answer.status === 200 ? null : binaryErrorIn(answer.body) }
+      : readPrpcResponse(answer.body);
     // Other errors without an id may be those of a proxy, which say nothing of the KMS behind it.
     if (answer.replica !== null || answer.status === 200 || (answer.status === 400 && error !== null)) {
       if (expected === undefined) expected = answer.replica;

@@ -1,13 +1,15 @@
-// The messages of Admin and Onboard, between their types in gen/ and prpc JSON. A decoded message has a default in
-// every field that the server leaves out, so its JSON is kept beside it.
+// The messages of Admin and Onboard, between their types in gen/ and prpc. A decoded message has a default in
+// every field that the server leaves out, so its JSON is kept beside it. A message in protobuf has no sent fields.
 import {
   create,
   type DescMessage,
   type DescMethodUnary,
+  fromBinary,
   type Message,
   type MessageInitShape,
   type MessageShape,
 } from '@bufbuild/protobuf';
+import { PrpcErrorSchema } from '../../../../gen/dstack/errors/v1/errors_pb.js';
 import { decodePrpcJson } from '../../../http/prpc/decode-json.js';
 import { encodePrpcJson } from '../../../http/prpc/encode-json.js';
 import { prpcFields } from '../../../http/prpc/field-shape.js';
@@ -29,14 +31,24 @@ export function encodeRequest<I extends DescMessage>(
 /** @throws CommandError UNAVAILABLE */
 export function decodeResponse<O extends DescMessage>(
   { name, output }: DescMethodUnary<DescMessage, O>,
-  json: Json,
+  sent: Json | Uint8Array,
 ): MessageShape<O> {
   try {
-    const response = decodePrpcJson(output, JSON.stringify(json));
-    remember(output, response, json);
+    if (sent instanceof Uint8Array) return fromBinary(output, sent);
+    const response = decodePrpcJson(output, JSON.stringify(sent));
+    remember(output, response, sent);
     return response;
   } catch (error) {
     throw new CommandError('UNAVAILABLE', `the response to ${name} does not decode: ${messageChain(error)}`);
+  }
+}
+
+/** The text of a refusal in protobuf; null if it has none. */
+export function binaryErrorIn(body: Uint8Array): string | null {
+  try {
+    return fromBinary(PrpcErrorSchema, body).error || null;
+  } catch {
+    return null;
   }
 }
 
