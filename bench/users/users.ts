@@ -15,6 +15,10 @@ const PARTS: Readonly<Record<string, Part>> = {
   verifier: () => import('./verifier.js'),
   commands: () => import('./commands.js'),
   audit: () => import('./audit.js'),
+  sdk: () => import('./sdk.js'),
+  'sdk-python': () => import('./sdk/python.js'),
+  'sdk-rust': () => import('./sdk/rust.js'),
+  'sdk-tls': () => import('./sdk/tls.js'),
   // policy
 };
 
