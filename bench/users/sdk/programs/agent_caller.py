@@ -28,15 +28,17 @@ def calls(client: Any) -> Iterator[Any]:
 
 
 def call_and_block() -> None:
-    with sdk.DstackClient(socket) as client:
-        for _ in calls(client):
-            pass
+    client = sdk.DstackClient(socket)
+    # Upstream's client keeps its connection only inside `with`, whose result is its asynchronous client.
+    with client:
+        for result in calls(client):
+            assert result.signature_chain
 
 
 async def call_and_await() -> None:
     async with sdk.AsyncDstackClient(socket) as client:
         for call in calls(client):
-            await call
+            assert (await call).signature_chain
 
 
 if kind == "asyncio":
