@@ -3,6 +3,7 @@ import type { IncomingMessage } from 'node:http';
 import { type Agent, request as httpsRequest } from 'node:https';
 import { pipeline, Readable } from 'node:stream';
 import type { ReadableStream as WebStream } from 'node:stream/web';
+import { isUint8Array } from 'node:util/types';
 import { responseOf } from './fetch-response.js';
 import { refusal } from './peer-check.js';
 
@@ -66,7 +67,10 @@ async function bodyOf(request: Request): Promise<Hop['body']> {
   } catch {
     return request.body;
   }
-  return new Uint8Array(await whole.arrayBuffer());
+  // Text and bytes come as one piece, which `arrayBuffer` would copy twice more.
+  const pieces: Uint8Array[] = [];
+  for await (const piece of whole.body ?? []) pieces.push(piece);
+  return (pieces.length === 1 && pieces[0]) || Buffer.concat(pieces);
 }
 
 /** As in "HTTP-redirect fetch" of the Fetch standard. */
@@ -88,7 +92,7 @@ function send(agent: Agent, { url, method, headers: given, body }: Hop, abortabl
   abortable.signal.throwIfAborted();
   if (url.protocol !== 'https:') throw refusal(`a peer cannot be checked over ${url.protocol} so use an https: URL`);
   const headers = Object.fromEntries(given);
-  if (body instanceof Uint8Array) headers['content-length'] = String(body.length);
+  if (isUint8Array(body)) headers['content-length'] = String(body.length);
   else if (body !== null) headers['transfer-encoding'] = 'chunked';
 
   return new Promise((resolve, reject) => {
@@ -109,7 +113,7 @@ function send(agent: Agent, { url, method, headers: given, body }: Hop, abortabl
       abortable.signal.removeEventListener('abort', abort);
       reject(new Error('the connection closed without a response'));
     });
-    if (body === null || body instanceof Uint8Array) outgoing.end(body ?? undefined);
+    if (body === null || isUint8Array(body)) outgoing.end(body ?? undefined);
     // A stream that fails must not end the request as if it were whole.
     else pipeline(Readable.fromWeb(body as WebStream).once('error', reject), outgoing, () => {});
   });
