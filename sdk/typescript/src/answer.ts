@@ -1,3 +1,4 @@
+/// <reference lib="es2026.typedarrays" />
 import { DstackError } from './dstack-error.js';
 
 /** An answer of the guest agent, read field by field. Errors name the field, never its value. */
@@ -74,7 +75,8 @@ export class Answer {
   #bytes(name: string, value: unknown): Uint8Array<ArrayBuffer> {
     if (typeof value !== 'string' || value.length % 2 !== 0 || /[^0-9a-f]/i.test(value))
       return this.invalid(name, 'hex');
-    return Uint8Array.from(Buffer.from(value, 'hex'));
+    // `Buffer.from` would leave a key in the pool that all small Buffers share.
+    return Uint8Array.fromHex(value);
   }
 
   #list(name: string): readonly unknown[] {

@@ -11,7 +11,7 @@ import { DerivedKeyV1, type TlsKey } from './keys.js';
 import type { AttestResponse, TlsKeyOptions, VersionResponse } from './messages.js';
 import type { AttestResponseV1, GpuEvidence, InfoResponseV1, KeyEpochs } from './messages-v1.js';
 import { checkKeyName, checkMissingEpochs } from './missing-value.js';
-import { checkSurplus, EPOCH_NAME, readEpochs, readOptions, refuseLateEpochs, SHAPES } from './options.js';
+import { checkSurplus, EPOCH_NAME, NO_EPOCHS, readEpochs, readOptions, refuseLateEpochs, SHAPES } from './options.js';
 import { readEvidence, readGpuEvidence, readPublicKey, readTlsKey, readVersion } from './results.js';
 import { demandAwait } from './secret.js';
 
@@ -29,7 +29,11 @@ export class DstackClientV1 {
   }
 
   /** A key of this application. Domain and algorithm both change the key. */
-  async getKey(domain: string, algorithm: 'secp256k1' | 'ed25519', epochs: KeyEpochs = {}): Promise<DerivedKeyV1> {
+  async getKey(
+    domain: string,
+    algorithm: 'secp256k1' | 'ed25519',
+    epochs: KeyEpochs = NO_EPOCHS,
+  ): Promise<DerivedKeyV1> {
     refuseLateEpochs('getKey(domain, algorithm, epochs)', arguments, 3);
     const { rootEpoch, appEpoch } = readEpochs('getKey', epochs);
     checkKeyName('domain', domain);

@@ -23,7 +23,15 @@ import type {
 } from './messages.js';
 import type { KeyEpochs } from './messages-v1.js';
 import { checkKeyName, checkMissingEpochs } from './missing-value.js';
-import { checkSurplus, EPOCH_NAME, readCertificateOptions, readEpochs, refuseLateEpochs, SHAPES } from './options.js';
+import {
+  checkSurplus,
+  EPOCH_NAME,
+  NO_EPOCHS,
+  readCertificateOptions,
+  readEpochs,
+  refuseLateEpochs,
+  SHAPES,
+} from './options.js';
 import { readEvidence, readQuote, readSignature, readTlsKey, readToken, readVersion } from './results.js';
 import { demandAwait } from './secret.js';
 
@@ -58,7 +66,7 @@ export class DstackClient {
     path: string,
     purpose = '',
     algorithm?: 'secp256k1' | 'ed25519',
-    epochs: KeyEpochs = {},
+    epochs: KeyEpochs = NO_EPOCHS,
   ): Promise<DerivedKey> {
     checkKeyName('path', path);
     for (const [name, value] of Object.entries({ purpose, algorithm }))

@@ -31,8 +31,6 @@ export class DerivedKey extends Uint8Array {
     this.signature_chain = signatureChain;
     this.root_epoch = epochs?.root_epoch ?? null;
     this.app_epoch = epochs?.app_epoch ?? null;
-    // JavaScript that copies them under the names of the options must not get undefined, which asks for the current key.
-    Object.defineProperties(this, { rootEpoch: { value: this.root_epoch }, appEpoch: { value: this.app_epoch } });
   }
 
   /** The same bytes. */
@@ -107,6 +105,14 @@ export class Token {
   }
 }
 
+const aliasOf = (name: 'root_epoch' | 'app_epoch'): PropertyDescriptor => ({
+  get(this: DerivedKey) {
+    return this[name];
+  },
+});
+
+// JavaScript that copies the epochs under the names of the options must not get undefined, which asks for the current key.
+Object.defineProperties(DerivedKey.prototype, { rootEpoch: aliasOf('root_epoch'), appEpoch: aliasOf('app_epoch') });
 concealBytes(DerivedKey.prototype);
 conceal(TlsKey.prototype, ({ key }) => key, 'its field key');
 conceal(Token.prototype, ({ token }) => token, 'its field token');

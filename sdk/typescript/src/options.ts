@@ -153,8 +153,12 @@ const EPOCHS: OptionRules<Epochs> = {
 };
 const LIKE_EPOCHS = /epoch|^(?:root|app|keyprovider)$/;
 
+/** The default of a parameter for epochs. Most calls have it, and it needs none of the checks. */
+export const NO_EPOCHS: Record<string, never> = Object.freeze({});
+
 /** @param given epochs, a key that names its own, or a copy of such a key */
 export function readEpochs(call: string, given: object, refuse = typeError): Epochs {
+  if (given === NO_EPOCHS) return NO_EPOCHS;
   if (typeof given === 'number' || given === null) throw refuse(`${call} takes epochs as { rootEpoch, appEpoch }`);
   const fields = Object(given) as Record<string, unknown>;
   // JSON turns bytes into numbered fields, and a Buffer into { type, data }.
@@ -184,6 +188,7 @@ export function readEpochs(call: string, given: object, refuse = typeError): Epo
 
 /** The arguments behind `count` parameters. */
 function surplus(given: ArrayLike<unknown>, count: number): unknown[] {
+  if (given.length <= count) return [];
   return Array.from(given)
     .slice(count)
     .filter((value) => value !== undefined && value !== null);

@@ -95,11 +95,10 @@ function wordArray<T>(bytesOf: (holder: T) => Uint8Array): PropertyDescriptorMap
 
 /** Without `await`, the result of these methods would be the text "[object Promise]" for every secret. */
 export function demandAwait<T extends object>(prototype: T, names: readonly (keyof T & string)[]): void {
-  for (const name of names)
-    prototype[name] = new Proxy<T[typeof name] & (() => object)>(prototype[name] as never, { apply: callForSecret });
-}
-
-function callForSecret(call: () => object, client: unknown, given: unknown[]): object {
-  const promise: object = Reflect.apply(call, client, given);
-  return Object.defineProperties(promise, refusingText(`${call.name} gives a promise: await it`));
+  for (const name of names) {
+    const refusals = refusingText(`${name} gives a promise: await it`);
+    prototype[name] = new Proxy<T[typeof name] & (() => object)>(prototype[name] as never, {
+      apply: (call, client, given): object => Object.defineProperties(Reflect.apply(call, client, given), refusals),
+    });
+  }
 }
