@@ -15,4 +15,4 @@ class AsyncClient:
         return self
 
     async def __aexit__(self, *_: object) -> None:
-        """Each call closes its own connection."""
+        """The connections belong to the process, so a client has nothing to close."""

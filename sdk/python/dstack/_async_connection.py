@@ -1,11 +1,11 @@
-"""Carries out the calls of an asynchronous client on asyncio's streams, by the rules of ``_connection``."""
+"""Carries out the calls of an asynchronous client with asyncio, by the rules of ``_connection``."""
 
 import asyncio
 import io
 import re
 import socket
 import time
-from contextlib import closing
+from contextlib import closing, suppress
 from http import HTTPStatus
 from http.client import HTTPConnection, HTTPException, HTTPResponse, IncompleteRead, LineTooLong
 from types import SimpleNamespace
@@ -26,6 +26,10 @@ from ._connection import (
 )
 from ._error import DstackError
 from ._exchange import Call, Reply, Request
+from ._idle import keep, take
+from ._socket_reader import SocketReader
+
+type Reader = asyncio.StreamReader | SocketReader
 
 #: As many as ``http.client`` takes.
 MAX_HEADERS = 100
@@ -72,28 +76,41 @@ async def _post_when_there(endpoint: str | None, request: Request, timeout: floa
 async def _post(address: str, request: Request, timeout: float) -> Reply:
     try:
         async with asyncio.timeout(timeout):
-            return await _exchange(address, request)
+            return await (_ask_url if is_url(address) else _ask_socket)(address, request)
     except TimeoutError:
         raise timed_out(request, timeout) from None
     except (OSError, HTTPException, ValueError) as cause:
         raise DstackError("UNREACHABLE", explain_failure(address, cause)) from cause
 
 
-async def _exchange(address: str, request: Request) -> Reply:
+async def _ask_url(address: str, request: Request) -> Reply:
     encoded = _encode(address, request)
-    reader, writer = await _connect(address)
+    url = urlsplit(address)
+    is_tls = url.scheme == "https"
+    reader, writer = await asyncio.open_connection(
+        url.hostname, url.port or (443 if is_tls else 80), ssl=is_tls or None
+    )
     try:
         writer.write(encoded)
-        head = await _read_head(reader)
-        body = bytearray()
-        if head.chunked:
-            await _read_chunks(reader, body)
-        else:
-            await _read_into(reader, body, MAX_ANSWER + 1 if head.length is None else head.length)
-        return Reply(head.status, bytes(body))
+        return await _read_reply(reader, await _read_head(reader))
     finally:
         # `close` would wait for a peer that reads nothing.
         writer.transport.abort()
+
+
+async def _ask_socket(path: str, request: Request) -> Reply:
+    with take(path, request) or await _connected_socket(path) as connection:
+        # An agent may refuse a request, and close the connection, before it has read all of it.
+        with suppress(BrokenPipeError):
+            await asyncio.get_running_loop().sock_sendall(connection, _encode(path, request))
+        # Other tasks get their turn even if the agent always answers before the first read.
+        await asyncio.sleep(0)
+        reader = SocketReader(connection)
+        head = await _read_head(reader)
+        reply = await _read_reply(reader, head)
+        if len(reply.body) == head.length:
+            keep(path, request, connection, head)
+        return reply
 
 
 def _encode(address: str, request: Request) -> bytes:
@@ -102,14 +119,6 @@ def _encode(address: str, request: Request) -> bytes:
     connection.sock = SimpleNamespace(sendall=encoded.extend)
     write_request(connection, address, request)
     return bytes(encoded)
-
-
-async def _connect(address: str) -> tuple[asyncio.StreamReader, asyncio.StreamWriter]:
-    if is_url(address):
-        url = urlsplit(address)
-        is_tls = url.scheme == "https"
-        return await asyncio.open_connection(url.hostname, url.port or (443 if is_tls else 80), ssl=is_tls or None)
-    return await asyncio.open_unix_connection(sock=await _connected_socket(address))
 
 
 async def _connected_socket(path: str) -> socket.socket:
@@ -128,7 +137,7 @@ async def _connected_socket(path: str) -> socket.socket:
         raise
 
 
-async def _read_head(reader: asyncio.StreamReader) -> HTTPResponse:
+async def _read_head(reader: Reader) -> HTTPResponse:
     """Collects the status line and the headers. ``http.client`` then reads them, and refuses what is no HTTP."""
     while True:
         lines = [await _read_line(reader)]
@@ -145,7 +154,16 @@ def _parse_head(text: bytes) -> HTTPResponse:
     return head
 
 
-async def _read_chunks(reader: asyncio.StreamReader, body: bytearray) -> None:
+async def _read_reply(reader: Reader, head: HTTPResponse) -> Reply:
+    body = bytearray()
+    if head.chunked:
+        await _read_chunks(reader, body)
+    else:
+        await _read_into(reader, body, MAX_ANSWER + 1 if head.length is None else head.length)
+    return Reply(head.status, bytes(body))
+
+
+async def _read_chunks(reader: Reader, body: bytearray) -> None:
     while True:
         line = re.match(rb"([0-9a-fA-F]+)\s*[;\n]", await _read_line(reader))
         if line is None:
@@ -157,7 +175,7 @@ async def _read_chunks(reader: asyncio.StreamReader, body: bytearray) -> None:
         await _read_line(reader)
 
 
-async def _read_into(reader: asyncio.StreamReader, body: bytearray, length: int) -> None:
+async def _read_into(reader: Reader, body: bytearray, length: int) -> None:
     """Adds that many bytes to the body, or fewer if the connection ends."""
     end = len(body) + length
     while len(body) < end:
@@ -168,7 +186,7 @@ async def _read_into(reader: asyncio.StreamReader, body: bytearray, length: int)
         check_size(len(body))
 
 
-async def _read_line(reader: asyncio.StreamReader) -> bytes:
+async def _read_line(reader: Reader) -> bytes:
     try:
         return await reader.readline()
     except ValueError:

@@ -18,4 +18,4 @@ class BlockingClient:
         return self
 
     def __exit__(self, *_: object) -> None:
-        """Each call closes its own connection."""
+        """The connections belong to the process, so a client has nothing to close."""

@@ -1,4 +1,4 @@
-"""Carries out the calls of a blocking client: JSON over HTTP, one connection for each request."""
+"""Carries out the calls of a blocking client: JSON over HTTP."""
 
 import socket
 import time
@@ -10,6 +10,7 @@ from urllib.parse import urlsplit
 from ._address import agent_address, explain_failure, is_awaited, is_url
 from ._error import DstackError
 from ._exchange import Call, Reply, Request
+from ._idle import keep, take
 
 #: Seconds. Evidence takes the hardware up to a few.
 TIMEOUT = 30.0
@@ -82,12 +83,17 @@ def _post(address: str, request: Request, timeout: float) -> Reply:
     deadline = time.monotonic() + timeout
     connection = _open(address, timeout)
     try:
+        if (idle := take(address, request)) is not None:
+            connection.sock = idle
+            idle.settimeout(timeout)
         write_request(connection, address, request)
         response = connection.getresponse()
         body = bytearray()
         while True:
             chunk = response.read1(CHUNK)
             if not chunk:
+                if response.length == 0:
+                    keep(address, request, connection.sock, response)
                 return Reply(response.status, bytes(body))
             body += chunk
             check_size(len(body))

@@ -18,6 +18,8 @@ class Request(NamedTuple):
     body: bytes
     #: Seconds. None stands for the timeout of the client.
     timeout: float | None
+    #: Without it, the request has a new connection to itself.
+    may_reuse: bool = False
 
 
 class Reply:
@@ -34,13 +36,15 @@ type Call[T] = Generator[Request, Reply, T]
 def ask(path: str, message: Mapping[str, Any], timeout: float | None = None) -> Call[Answer]:
     """One method, such as ``/GetKey``. Fields that are ``None`` are not sent."""
     body = json.dumps({name: value for name, value in message.items() if value is not None})
-    request = Request(path, body.encode(), timeout)
+    # An event is never repeated, since it may have been measured. So it risks no connection that the agent is closing.
+    is_repeatable = path != "/EmitEvent"
+    request = Request(path, body.encode(), timeout, may_reuse=is_repeatable)
     try:
         reply = yield request
     except DstackError as error:
-        if not _is_repeatable(path, error):
+        if not (is_repeatable and _broke_off(error)):
             raise
-        reply = yield request
+        reply = yield request._replace(may_reuse=False)
     try:
         fields = json.loads(reply.body) if reply.body else None
     except ValueError:
@@ -66,9 +70,6 @@ def _explain_404(path: str, timeout: float | None) -> Call[str]:
     return f"the guest agent is too old for this call: it has no {path}"
 
 
-def _is_repeatable(path: str, error: DstackError) -> bool:
-    """Whether the connection broke off: the agent was restarted, and the next one is there at once.
-
-    An event is not repeated, since it may have been measured.
-    """
-    return path != "/EmitEvent" and isinstance(error.__cause__, (ConnectionResetError, BrokenPipeError))
+def _broke_off(error: DstackError) -> bool:
+    """Whether the agent has closed an idle connection or was restarted. A new connection then reaches it at once."""
+    return isinstance(error.__cause__, (ConnectionResetError, BrokenPipeError))
