@@ -15,7 +15,7 @@ pub struct DstackClientV1 {
 }
 
 impl DstackClientV1 {
-    /// A client of the agent at `DSTACK_SIMULATOR_ENDPOINT`, else at `/var/run/dstack.sock`. It connects at each call.
+    /// A client of the agent at `DSTACK_SIMULATOR_ENDPOINT`, else at `/var/run/dstack.sock`. Only a call connects.
     pub fn new() -> Result<Self, Error> {
         Ok(Self { agent: Connection::new(None)? })
     }

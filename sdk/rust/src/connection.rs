@@ -1,9 +1,11 @@
-//! Calls of the guest agent: JSON over HTTP, one connection each.
+//! Calls of the guest agent: JSON over HTTP.
 
-use crate::Error;
 use crate::address::{Address, USE_SOCKET};
 use crate::answer::Answer;
+use crate::{Error, idle};
 use serde_json::Value;
+use std::any::Any;
+use std::collections::BTreeMap;
 use std::io::{self, Read, Write};
 use std::net::{TcpStream, ToSocketAddrs};
 use std::os::unix::net::UnixStream;
@@ -15,6 +17,8 @@ const TIMEOUT: Duration = Duration::from_secs(30);
 const PAUSE: Duration = Duration::from_millis(100);
 /// Bytes. Info with a compose file of 50 MiB is the largest answer, and escapes can make that four times as long.
 const MAX_ANSWER: usize = (4 * 50 + 32) * 1024 * 1024;
+/// Bytes of one read, and of the start of an answer in which its headers are looked for.
+const CHUNK: usize = 16 * 1024;
 
 #[derive(Debug, Clone)]
 pub(crate) struct Connection {
@@ -30,9 +34,10 @@ impl Connection {
 
     /// One call, such as `/GetKey`.
     pub(crate) fn call(&self, path: &'static str, fields: &[(&str, Value)]) -> Result<Answer, Error> {
-        let fields = fields.iter().map(|(name, value)| ((*name).to_owned(), value.clone())).collect();
+        let fields: BTreeMap<_, _> = fields.iter().map(|(name, value)| (name, value)).collect();
+        let message = serde_json::to_string(&fields).expect("names are texts, so JSON can have them");
         let address = Address::find(self.endpoint.as_deref())?;
-        let (status, body) = exchange(&address, path, &Value::Object(fields).to_string(), self.timeout)?;
+        let (status, body) = exchange(&address, path, &message, self.timeout)?;
         let body = if body.is_empty() { Some(Value::Null) } else { serde_json::from_str(&body).ok() };
         match body {
             Some(body) if status == 200 => Ok(Answer::new(path, body)),
@@ -66,25 +71,12 @@ fn invalid(path: &str, what: &str) -> Error {
     Error::new("INVALID_ANSWER", format!("the guest agent answered {path} with {what}"))
 }
 
-/// Speaks HTTP/1.0, in which an answer ends with the connection.
 fn exchange(address: &Address, path: &str, body: &str, timeout: Duration) -> Result<(u16, String), Error> {
-    let (host, prefix) = match address {
-        Address::Unix(_) => ("localhost", ""),
-        Address::Http { host, prefix } => (host.as_str(), prefix.as_str()),
-    };
-    let length = body.len();
-    let request = format!(
-        "POST {prefix}{path} HTTP/1.0\r\nHost: {host}\r\nContent-Type: application/json\r\n\
-         Content-Length: {length}\r\n\r\n{body}"
-    );
-    let ask = || {
-        let (stream, deadline) = open_when_there(address, timeout)?;
-        talk(stream, request.as_bytes(), deadline)
-    };
-    let mut answer = ask();
-    // An event is not repeated, since it may have been measured.
-    if path != "/EmitEvent" && broke_off(&answer) {
-        answer = ask();
+    // An event is never repeated, since it may have been measured. So it risks no connection that the agent is closing.
+    let is_repeatable = path != "/EmitEvent";
+    let mut answer = post(address, path, body, timeout, is_repeatable);
+    if is_repeatable && answer.as_ref().is_err_and(broke_off) {
+        answer = post(address, path, body, timeout, false);
     }
     let answer = answer.map_err(|cause| match cause.kind() {
         io::ErrorKind::TimedOut | io::ErrorKind::WouldBlock => {
@@ -96,15 +88,38 @@ fn exchange(address: &Address, path: &str, body: &str, timeout: Duration) -> Res
     split(&answer).ok_or_else(|| invalid(path, "something else than HTTP"))
 }
 
-/// Whether the agent was restarted during the call; the next one is there at once.
-fn broke_off(answer: &io::Result<Vec<u8>>) -> bool {
-    match answer {
-        Ok(answer) => answer.is_empty(),
-        Err(cause) => matches!(cause.kind(), io::ErrorKind::ConnectionReset | io::ErrorKind::BrokenPipe),
+/// Speaks HTTP/1.0, in which no answer has chunks. Without `may_reuse`, the request has a new connection to itself.
+fn post(address: &Address, path: &str, body: &str, timeout: Duration, may_reuse: bool) -> io::Result<Vec<u8>> {
+    // A connection to a URL can die unnoticed, and in another directory a relative path may name another application.
+    let (host, prefix, kept_at) = match address {
+        Address::Unix(socket) => ("localhost", "", (may_reuse && socket.starts_with('/')).then_some(socket)),
+        Address::Http { host, prefix } => (host.as_str(), prefix.as_str(), None),
+    };
+    let (length, connection) = (body.len(), if kept_at.is_some() { "keep-alive" } else { "close" });
+    let request = format!(
+        "POST {prefix}{path} HTTP/1.0\r\nHost: {host}\r\nConnection: {connection}\r\n\
+         Content-Type: application/json\r\nContent-Length: {length}\r\n\r\n{body}"
+    );
+    let (mut stream, deadline): (Box<dyn Stream>, _) = match kept_at.and_then(|socket| idle::take(socket)) {
+        Some(stream) => (Box::new(stream), Instant::now() + timeout),
+        None => open_when_there(address, timeout)?,
+    };
+    let answer = talk(&mut *stream, request.as_bytes(), deadline)?;
+    if let Some(socket) = kept_at
+        && kept_length(&answer) == Some(answer.len())
+        && let Ok(stream) = (stream as Box<dyn Any>).downcast()
+    {
+        idle::keep(socket, *stream);
     }
+    Ok(answer)
 }
 
-trait Stream: Read + Write {
+/// Whether the agent has closed an idle connection or was restarted. A new connection then reaches it at once.
+fn broke_off(cause: &io::Error) -> bool {
+    matches!(cause.kind(), io::ErrorKind::ConnectionReset | io::ErrorKind::BrokenPipe)
+}
+
+trait Stream: Any + Read + Write {
     fn set_timeout(&self, timeout: Duration) -> io::Result<()>;
 }
 
@@ -150,8 +165,8 @@ fn open(address: &Address, timeout: Duration) -> io::Result<Box<dyn Stream>> {
     Err(failure)
 }
 
-/// Sends the request and reads until the agent closes the connection.
-fn talk(mut stream: Box<dyn Stream>, request: &[u8], deadline: Instant) -> io::Result<Vec<u8>> {
+/// Sends the request, and reads until the answer has its length or the agent closes the connection.
+fn talk(stream: &mut dyn Stream, request: &[u8], deadline: Instant) -> io::Result<Vec<u8>> {
     let left = || match deadline.saturating_duration_since(Instant::now()) {
         Duration::ZERO => Err(io::Error::from(io::ErrorKind::TimedOut)),
         left => Ok(left),
@@ -159,17 +174,33 @@ fn talk(mut stream: Box<dyn Stream>, request: &[u8], deadline: Instant) -> io::R
     stream.set_timeout(left()?)?;
     stream.write_all(request)?;
     let mut answer = Vec::new();
-    let mut chunk = [0; 16 * 1024];
+    let mut chunk = [0; CHUNK];
     loop {
         stream.set_timeout(left()?)?;
         match stream.read(&mut chunk)? {
+            0 if answer.is_empty() => return Err(io::ErrorKind::ConnectionReset.into()),
             0 => return Ok(answer),
             length => answer.extend_from_slice(&chunk[..length]),
         }
         if answer.len() > MAX_ANSWER {
             return Err(io::ErrorKind::InvalidData.into());
         }
+        if kept_length(&answer).is_some_and(|length| answer.len() >= length) {
+            return Ok(answer);
+        }
     }
+}
+
+/// The bytes of a whole answer after which the agent keeps the connection. It is `None` until the headers have said so.
+fn kept_length(start: &[u8]) -> Option<usize> {
+    let head_length = start.windows(4).take(CHUNK).position(|bytes| bytes == b"\r\n\r\n")? + 4;
+    let head = std::str::from_utf8(&start[..head_length]).ok()?;
+    let header = |wanted: &str| {
+        let mut headers = head.lines().filter_map(|line| line.split_once(':'));
+        headers.find(|(name, _)| name.eq_ignore_ascii_case(wanted)).map(|(_, value)| value.trim())
+    };
+    header("connection").filter(|value| value.eq_ignore_ascii_case("keep-alive"))?;
+    head_length.checked_add(header("content-length")?.parse().ok()?)
 }
 
 /// Status and body of an HTTP answer.

@@ -12,6 +12,7 @@ mod connection;
 mod endpoint_evidence;
 mod endpoint_query;
 mod error;
+mod idle;
 mod key_name;
 mod keys;
 mod messages;

@@ -1,0 +1,75 @@
+//! The idle connections to unix sockets, which all clients and threads of a process take in turn.
+
+use crate::caller::locked;
+use std::io::{self, Read};
+use std::os::unix::net::UnixStream;
+use std::sync::Mutex;
+
+/// An agent has 4,096 places for all its callers.
+const MAX_IDLE: usize = 16;
+
+/// The newest is last.
+static IDLE: Mutex<Vec<Idle>> = Mutex::new(Vec::new());
+
+struct Idle {
+    path: String,
+    /// After a fork, parent and child would read each other's answers.
+    process: u32,
+    stream: UnixStream,
+}
+
+/// An idle connection for one request alone.
+pub(crate) fn take(path: &str) -> Option<UnixStream> {
+    let process = std::process::id();
+    let mut idle = locked(&IDLE);
+    idle.retain(|each| each.process == process);
+    while let Some(at) = idle.iter().rposition(|each| each.path == path) {
+        let Idle { stream, .. } = idle.remove(at);
+        if is_quiet(&stream) {
+            return Some(stream);
+        }
+    }
+    None
+}
+
+/// Call it only after the whole answer.
+pub(crate) fn keep(path: &str, stream: UnixStream) {
+    let mut idle = locked(&IDLE);
+    if idle.len() == MAX_IDLE {
+        idle.remove(0);
+    }
+    idle.push(Idle { path: path.to_owned(), process: std::process::id(), stream });
+}
+
+/// Is false if the agent has closed the connection, or has sent what nobody asked for.
+fn is_quiet(mut stream: &UnixStream) -> bool {
+    stream.set_nonblocking(true).is_ok()
+        && stream.read(&mut [0]).is_err_and(|cause| cause.kind() == io::ErrorKind::WouldBlock)
+        && stream.set_nonblocking(false).is_ok()
+}
+
+#[cfg(test)]
+mod tests {
+    use super::*;
+
+    /// It is one test, because tests run at the same time and the connections belong to the process.
+    #[test]
+    fn gives_few_connections_each_to_one_thread_and_none_to_another_process() -> io::Result<()> {
+        let mut agent_ends = Vec::new();
+        for _ in 0..2 * MAX_IDLE {
+            let (ours, agents) = UnixStream::pair()?;
+            keep("/a", ours);
+            agent_ends.push(agents);
+        }
+        assert!(take("/b").is_none());
+        let threads: Vec<_> = (0..2 * MAX_IDLE).map(|_| std::thread::spawn(|| take("/a"))).collect();
+        let taken: Vec<_> = threads.into_iter().filter_map(|thread| thread.join().ok()?).collect();
+        assert_eq!(taken.len(), MAX_IDLE);
+
+        let of_parent = |stream| Idle { path: "/a".to_owned(), process: std::process::id() + 1, stream };
+        locked(&IDLE).extend(taken.into_iter().map(of_parent));
+        assert!(take("/a").is_none());
+        assert!(locked(&IDLE).is_empty());
+        Ok(())
+    }
+}
