@@ -5,7 +5,7 @@ import { expect, it } from 'vitest';
 import { requireProgram } from '../support/require-program.js';
 import { startAgent } from '../support/running-agent.js';
 
-const CASES = ['test_missing_values', 'test_secrets', 'test_async_client', 'test_endpoint'];
+const CASES = ['test_missing_values', 'test_secrets', 'test_async_client', 'test_endpoint', 'test_kept_connections'];
 
 it.for(CASES)('the SDK for Python passes %s', async (name, context) => {
   requireProgram(context, 'python3');

@@ -49,7 +49,7 @@ describe.each(SDKS)('the SDK for %s', { timeout: 180_000 }, (sdk) => {
       agent.close();
       // Like the socket that a killed agent leaves, this file refuses connections.
       writeFileSync(ofVolume, '');
-      giveKey(request, response);
+      giveKey(request, response.setHeader('connection', 'close'));
     });
     await Promise.race([once(agent, 'request'), ended]);
     await delay(ABSENT_MS);
