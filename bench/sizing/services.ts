@@ -116,12 +116,12 @@ export async function kmsStarter(workspace: Workspace, hardware: Hardware): Prom
   return { start: startKms, system, tempCa };
 }
 
-/** Upstream's KMS cannot attest itself here, and would download the OS image. So it does less than ours. */
+/** Upstream's KMS cannot attest itself here, would download the OS image, and would read the system's root certificates for each request to a policy. So it does without all three. */
 function upstreamKms(keys: string): Record<string, unknown> {
   const [key, certs, ca] = ['rpc.key', 'rpc.crt', 'tmp-ca.crt'].map((name) => join(keys, name));
   return {
     rpc: { tls: { key, certs, mutual: { ca_certs: ca } } },
-    core: { enforce_self_authorization: false, attest_rpc_cert: false, image: { verify: false, cache_dir: keys } },
+    core: { auth_api: { type: 'dev' }, enforce_self_authorization: false, attest_rpc_cert: false, image: { verify: false, cache_dir: keys } },
   };
 }
 

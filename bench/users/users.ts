@@ -9,7 +9,6 @@ type Part = () => Promise<{ readonly bench: (inputs: Bench) => Promise<void> }>;
 
 const PARTS: Readonly<Record<string, Part>> = {
   libraries: () => import('./libraries.js'),
-  // sdk
   agent: () => import('./agent.js'),
   kms: () => import('./kms.js'),
   verifier: () => import('./verifier.js'),

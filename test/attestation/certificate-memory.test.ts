@@ -1,8 +1,8 @@
 import { describe, expect, test } from 'vitest';
-import { CertificateMemory } from '../../src/attestation/certificate-memory.js';
+import { CertificateMemory, parseAnchor, REMEMBERED_CERTIFICATES, REMEMBERED_LISTS } from '../../src/attestation/certificate-memory.js';
 import { PKIX_OID } from '../../src/lib/x509/oids.js';
 import { verifyPath } from '../../src/lib/x509/path.js';
-import { certificate, extension, testKey } from '../support/mini-ca.js';
+import { certificate, crl, extension, testKey } from '../support/mini-ca.js';
 
 const root = certificate({ subject: 'root', key: testKey('root'), extensions: [extension.ca()] });
 const ca = certificate({
@@ -23,7 +23,7 @@ function verify(
   verifyPath({
     leaf: memory.parse(der),
     intermediates: [memory.parse(ca.der)],
-    anchor: memory.anchor(anchor),
+    anchor: parseAnchor(anchor),
     now,
     extendedKeyUsage: PKIX_OID.serverAuth,
     revocation: null,
@@ -64,13 +64,32 @@ describe('remembered certificates', () => {
     verify(memory);
     for (const [der, find] of [
       [leaf.der, (other: Uint8Array) => memory.parse(other)],
-      [root.der, (other: Uint8Array) => memory.anchor(other)],
+      [root.der, parseAnchor],
     ] as const) {
       const other = der.slice();
       // Changes a bit of the serial number, which follows the version.
       const at = Buffer.from(other).indexOf(Uint8Array.of(0xa0, 0x03, 0x02, 0x01, 0x02)) + 7;
       other[at] = (other[at] ?? 0) ^ 1;
       expect(Buffer.from(find(other).raw)).toEqual(Buffer.from(other));
+    }
+  });
+
+  test('are bounded in number, and so are lists', () => {
+    const memory = new CertificateMemory();
+    const list = crl({ issuer: ca });
+    const kinds = [
+      [leaf.der, REMEMBERED_CERTIFICATES, (der) => memory.parse(der), (one) => memory.remember(one)],
+      [list, REMEMBERED_LISTS, (der) => memory.parseList(der), (one) => memory.rememberList(one)],
+    ] satisfies [Uint8Array, object, (der: Uint8Array) => unknown, (one: never) => void][];
+    for (const [der, { capacity }, parse, remember] of kinds) {
+      remember(parse(der) as never);
+      expect(parse(der)).toBe(parse(der));
+      for (let at = 1; at <= capacity; at++) {
+        const other = Buffer.from(der);
+        other.writeUInt16BE(other.readUInt16BE(other.length - 2) ^ at, other.length - 2);
+        remember(parse(other) as never);
+      }
+      expect(parse(der)).not.toBe(parse(der));
     }
   });
 

@@ -1,6 +1,6 @@
 import { execFile } from 'node:child_process';
 import { hkdfSync } from 'node:crypto';
-import { mkdirSync, readdirSync, symlinkSync, writeFileSync } from 'node:fs';
+import { mkdirSync, readdirSync, readFileSync, symlinkSync, writeFileSync } from 'node:fs';
 import { mkdtemp, rm } from 'node:fs/promises';
 import { createRequire } from 'node:module';
 import { tmpdir } from 'node:os';
@@ -62,7 +62,14 @@ describe('@dstack/sdk, packed and installed', () => {
     expect(await runAgainstAgent('snippet.cjs', program)).toBe(EXPECTED);
   });
 
-  it('verifies evidence as the services do, without Node', async () => {
+  it.each(['import.meta.resolve', 'require.resolve'])("gives Node the verifier with Node's cryptography: %s", async (resolve) => {
+    const program = `const require = process.getBuiltinModule('module').createRequire(process.cwd() + '/');
+      process.stdout.write(${resolve}('@dstack/sdk/verify'))`;
+    const { stdout } = await run(process.execPath, ['--input-type=module', '-e', program], { cwd: folder });
+    expect(readFileSync(stdout.replace('file://', ''), 'utf8')).toContain('from "node:crypto"');
+  });
+
+  it('verifies evidence as the services do', async () => {
     writeFileSync(join(folder, 'quote.bin'), TDX_SAMPLE.quote);
     writeFileSync(join(folder, 'collateral.json'), TDX_SAMPLE.collateral);
     const program = `import { readFileSync } from 'node:fs';
@@ -70,7 +77,6 @@ describe('@dstack/sdk, packed and installed', () => {
       const sources = recordedSources(readFileSync('collateral.json', 'utf8'));
       const quote = readFileSync('quote.bin');
       const roots = [Uint8Array.of(${quoteRoot.der.join()})];
-      delete globalThis.Buffer;
       const { claims } = await verifyEvidence(new Uint8Array(quote), { at: new Date(${NOW * 1000}), sources, roots, accept: ['simulated', 'recording', 'any-application', 'any-os-image'] });
       process.stdout.write(claims.tcbStatus);`;
     writeFileSync(join(folder, 'verify.mjs'), program);

@@ -28,6 +28,6 @@ export async function bench(...args: string[]): Promise<{ stdout: string; bounds
   // A figure that is rounded to its bound can have either verdict.
   for (const { name, value, verdict, bound } of rows)
     if (value !== bound) expect(verdict, name).toBe(value < bound ? 'within' : 'ABOVE');
-  expect(status).toBe(stdout.includes('ABOVE') ? 1 : 0);
+  expect(status).toBe(/ABOVE|BELOW/.test(stdout) ? 1 : 0);
   return { stdout, bounds: Object.fromEntries(rows.map(({ name, bound }) => [name, bound])) };
 }

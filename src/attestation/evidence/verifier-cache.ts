@@ -48,9 +48,19 @@ export class VerifierCache {
     if (isSame && [known.checked.anchor, known.checked].every(({ windows }) => isWithinAll(windows, now)))
       return known.checked;
     // Copies, since the caller may change its bytes later.
-    const [root, copy] = [new Uint8Array(options.root), structuredClone(collateral)];
+    const [root, copy] = [new Uint8Array(options.root), copyOf(collateral)];
     const checked = checkCollateral(copy, { root, now, memory: this.certificates });
     this.#entries.set(key, { collateral: copy, root, checked });
     return checked;
   }
+}
+
+function copyOf(collateral: QuoteCollateral): QuoteCollateral {
+  return {
+    ...collateral,
+    rootCaCrl: new Uint8Array(collateral.rootCaCrl),
+    pckCrl: new Uint8Array(collateral.pckCrl),
+    tcbInfoSignature: new Uint8Array(collateral.tcbInfoSignature),
+    qeIdentitySignature: new Uint8Array(collateral.qeIdentitySignature),
+  };
 }

@@ -41,6 +41,17 @@ test('what comes alone is done at once, but not before the rest after the last p
   expect(work).toHaveBeenCalledTimes(3);
 });
 
+test('only a piece that takes longer than the ordinary ones causes a rest', async () => {
+  const clock = { ms: 0 };
+  const inTurn = senderTurns(7, { ordinaryMs: 5, now: () => clock.ms });
+  const done: number[] = [];
+  for (const ms of [4, 4, 10, 4]) inTurn('a', () => void done.push((clock.ms += ms)));
+  await vi.advanceTimersByTimeAsync(60);
+  expect(done).toEqual([4, 8, 18]);
+  await vi.advanceTimersByTimeAsync(20);
+  expect(done).toHaveLength(4);
+});
+
 test('the promise jobs that a piece begins count as its time', async () => {
   const clock = { ms: 0 };
   const inTurn = senderTurns(7, { now: () => clock.ms });
