@@ -1,4 +1,4 @@
-// `npm run bench -- --policy`: what PostgreSQL adds to a decision, and how an edit grows with the number of applications.
+// `npm run bench -- --policy`: what PostgreSQL adds to a decision.
 import { execFileSync } from 'node:child_process';
 import { hash } from 'node:crypto';
 import { readFileSync, writeFileSync } from 'node:fs';
@@ -12,22 +12,17 @@ import { PostgresServer } from './postgres-server.js';
 import { print } from './rpc/comparisons.js';
 import { CHECKOUT, Servers } from './rpc/servers.js';
 
-const [FEW, MANY] = [1_000, 10_000];
+const APPLICATIONS = 10_000;
 const CALLERS = 32;
 const ROUNDS = 5;
 const DECISIONS = 20_000;
-const BOUNDS = { decision: 1.5, stay: 12 };
+/** Times the CPU of a decision under a file. */
+const MAX_DECISION_COST = 1.5;
 
 export async function benchPolicy(directory: string): Promise<void> {
-  await compareStores(directory);
-  const rounds = Array.from({ length: ROUNDS }, () => [stayMs(directory, MANY), stayMs(directory, FEW)] as const);
-  printRatio('CPU of policy stay, 10,000 : 1,000 applications', rounds, BOUNDS.stay, 0);
-}
-
-async function compareStores(directory: string): Promise<void> {
   const [servers, database] = [new Servers(directory), await PostgresServer.start()];
   try {
-    const file = writePolicy(directory, MANY);
+    const file = writePolicy(directory);
     dstackPolicy('import', file, '--policy', database.url());
     const [ofDatabase, ofFile] = [await serve(servers, database.url()), await serve(servers, file)];
     const round = async (): Promise<readonly [number, number]> => [
@@ -37,7 +32,13 @@ async function compareStores(directory: string): Promise<void> {
     await round();
     const rounds: (readonly [number, number])[] = [];
     while (rounds.length < ROUNDS) rounds.push(await round());
-    printRatio('CPU of a decision, database : file', rounds, BOUNDS.decision, 3);
+    const sides = ([0, 1] as const).map((side) => median(rounds.map((one) => one[side])).toFixed(3));
+    print({
+      name: 'CPU of a decision, database : file',
+      value: median(rounds.map(([a, b]) => a / b)),
+      atMost: MAX_DECISION_COST,
+      detail: `${sides.join(' : ')} ms`,
+    });
 
     const before = cpuMs(ofDatabase.pid);
     dstackPolicy('revoke', '--app-id', appId(1), '--policy', database.url());
@@ -52,30 +53,20 @@ async function compareStores(directory: string): Promise<void> {
   }
 }
 
-function printRatio(
-  name: string,
-  rounds: readonly (readonly [number, number])[],
-  atMost: number,
-  digits: number,
-): void {
-  const sides = ([0, 1] as const).map((side) => median(rounds.map((round) => round[side])).toFixed(digits));
-  print({ name, value: median(rounds.map(([a, b]) => a / b)), atMost, detail: `${sides.join(' : ')} ms` });
-}
-
 /** Hashes do not compress, and neither do these. */
 const hashOf = (text: string): string => hash('sha256', text);
 const appId = (number: number): string => hashOf(`app ${number}`).slice(0, 40);
 const composeHash = (number: number): string => hashOf(`version ${number}`);
 
 /** A rotation has registered its next root. @returns the path */
-function writePolicy(directory: string, count: number): string {
-  const entries = Array.from({ length: count }, (_, number) => [
+function writePolicy(directory: string): string {
+  const entries = Array.from({ length: APPLICATIONS }, (_, number) => [
     appId(number),
     { composeHashes: [composeHash(number)], allowAnyDevice: true },
   ]);
   const rootEpochs = ['0', '1'].map((epoch) => ({ caPubkey: hashOf(epoch), k256Pubkey: `02${hashOf(epoch)}` }));
   const policy = { revision: 1, osImages: [NOBODY.osImageHash], rootEpochs, apps: Object.fromEntries(entries) };
-  const path = join(directory, `policy-${count}.json`);
+  const path = join(directory, 'policy.json');
   writeFileSync(path, `${JSON.stringify(policy, null, 2)}\n`);
   return path;
 }
@@ -85,16 +76,6 @@ function dstackPolicy(...args: readonly string[]): void {
     stdio: 'pipe',
     maxBuffer: 2 ** 26,
   });
-}
-
-function stayMs(directory: string, count: number): number {
-  const file = writePolicy(directory, count);
-  const before = endedChildrenMs();
-  dstackPolicy('stay', '--policy', file);
-  const used = endedChildrenMs() - before;
-  if (readFileSync(file, 'utf8').split('"rootEpoch"').length <= count)
-    throw new Error('not every application has a stay');
-  return used;
 }
 
 async function serve(servers: Servers, policy: string): Promise<{ readonly url: string; readonly pid: number }> {
@@ -111,7 +92,7 @@ async function decisionMs(url: string, pids: readonly number[]): Promise<number>
   const before = used();
   let asked = 0;
   const setupRequest = (request: autocannon.Request): autocannon.Request => {
-    const number = asked++ % MANY;
+    const number = asked++ % APPLICATIONS;
     return { ...request, body: JSON.stringify({ ...NOBODY, appId: appId(number), composeHash: composeHash(number) }) };
   };
   const { non2xx, errors, mismatches } = await autocannon({
@@ -134,7 +115,6 @@ function timesOf(pid: number): number[] {
 }
 
 const total = (values: readonly number[]): number => values.reduce((sum, value) => sum + value, 0);
-const endedChildrenMs = (): number => total(timesOf(process.pid).slice(2));
 
 /** With all children, since PostgreSQL serves each session in one. */
 function cpuMs(pid: number): number {

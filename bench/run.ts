@@ -48,7 +48,7 @@ const { values, positionals } = parseArgs({
     policy: {
       type: 'boolean',
       default: false,
-      description: 'instead: a policy in PostgreSQL beside a file, and an edit of 10,000 applications; needs initdb',
+      description: 'instead: a policy in PostgreSQL beside a file; needs initdb',
     },
     lean: {
       type: 'boolean',

@@ -19,6 +19,9 @@ const PARTS: Readonly<Record<string, Part>> = {
   'sdk-rust': () => import('./sdk/rust.js'),
   'sdk-tls': () => import('./sdk/tls.js'),
   // policy
+  // sdk
+  policy: () => import('./policy.js'),
+  fleet: () => import('./fleet.js'),
 };
 
 export interface UsersOptions {
