@@ -15,8 +15,12 @@ export interface CommandRounds<Name extends string> {
 }
 
 /** Runs `dstack` of an installed package in that folder, and demands that exit status. */
-export const costOfDstack = (installed: string, args: readonly string[], directory: string, status = 0): Promise<Cost> =>
-  costOfNode([join(installed, 'bin/dstack.mjs'), ...args], directory, { status });
+export const costOfDstack = (
+  installed: string,
+  args: readonly string[],
+  directory: string,
+  status = 0,
+): Promise<Cost> => costOfNode([join(installed, 'bin/dstack.mjs'), ...args], directory, { status });
 
 /** A command starts cold each time, and is slow. */
 export const scheduleOfCommands = ({ schedule }: Bench): Schedule => ({

@@ -31,7 +31,11 @@ class Site {
   /** Afterwards fleet.toml names the applications, and none has a version yet. */
   async start(): Promise<void> {
     const directory = this.#directory;
-    const workspace = createWorkspace(directory, { kms: await sparePort(), agent: await sparePort() }, Date.now() / 1000);
+    const workspace = createWorkspace(
+      directory,
+      { kms: await sparePort(), agent: await sparePort() },
+      Date.now() / 1000,
+    );
     const fleet = (this.#fleet = new PracticeFleet(workspace, () => undefined));
     writeFileSync(workspace.paths.policy, '{}\n');
     await fleet.writeFile(2, 0);
@@ -66,7 +70,10 @@ class Site {
 
   #release(name: string): void {
     const image = `example.com/${name}@sha256:${hex(this.#inputs.draws.bytes(32))}`;
-    writeFileSync(join(this.#directory, 'sources', name, 'docker-compose.yaml'), `services:\n  main:\n    image: ${image}\n`);
+    writeFileSync(
+      join(this.#directory, 'sources', name, 'docker-compose.yaml'),
+      `services:\n  main:\n    image: ${image}\n`,
+    );
   }
 }
 
