@@ -1,4 +1,6 @@
 const OPTION = '--max-semi-space-size';
+/** A running V8 takes no limit, but can keep the young generation at the size it has. */
+const FIXED_YOUNG_GENERATION = '--semi-space-growth-factor=1';
 /** A small young generation is collected so often that waking other threads costs more than their help saves. */
 const SMALL_COLLECTIONS = ['--no-parallel-scavenge'] as const;
 const SMALL_FOOTPRINT = [
@@ -28,6 +30,10 @@ export const limitVerifierHeap = (): Promise<void> => limitHeap([`${OPTION}=8`],
 export const limitAgentHeap = (): Promise<void> =>
   limitHeap([`${OPTION}=4`], AGENT_V8_FLAGS, { MALLOC_ARENA_MAX: '1' });
 
+/** A command keeps most of what it reads, and V8 would answer that by growing both generations far ahead. */
+export const limitCommandHeap = (): Promise<void> =>
+  setFlags([FIXED_YOUNG_GENERATION, `${GROWTH}=35`, ...SMALL_COLLECTIONS]);
+
 /**
  * Limits the memory for new objects, unless the operator has. Under steady load Node doubles it every few minutes, up to
  * 128 MiB, which looks like a leak. Node takes the limit only at its start, so the process begins again, with the same id.
@@ -40,8 +46,7 @@ async function limitHeap(
   if (isGiven(OPTION)) return setFlags(flags);
   for (const [name, value] of Object.entries(variables)) process.env[name] ??= value;
   await restartWith(startOptions);
-  // A running V8 takes no limit, but can keep the young generation at the size it has.
-  await setFlags([...flags, '--semi-space-growth-factor=1']);
+  await setFlags([...flags, FIXED_YOUNG_GENERATION]);
 }
 
 /** The operator's flags win. On the command line, a flag that a later V8 has dropped would keep Node from starting. */

@@ -117,17 +117,15 @@ export function revokeLeakedVersions(policy: PolicyDocument, versions: readonly 
 }
 
 export function partOf<Name extends 'general' | 'kms'>(policy: PolicyDocument, name: Name) {
-  const { parts, problems } = policy.review();
-  const part = parts[name];
-  if (part === null) throw refused(`the file has a mistake: ${problems.join('; ')}`);
+  const part = policy.excerpt()[name];
+  if (part === null) throw refused(`the file has a mistake: ${policy.review().problems.join('; ')}`);
   return part;
 }
 
 export function entryOf(policy: PolicyDocument, appId: string) {
   const [path] = policy.apps(appId);
   if (path === undefined) throw refused(`the policy has no application ${appId}`);
-  const { parts, problems } = policy.review();
-  const rules = parts.apps?.get(appId) ?? problems.join('; ');
+  const rules = policy.excerpt(appId).apps?.get(appId) ?? policy.review().problems.join('; ');
   if (typeof rules === 'string') throw refused(`the file has a mistake: ${rules}`);
   return { path, rules };
 }

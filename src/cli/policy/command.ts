@@ -28,7 +28,7 @@ import {
   rulesOfOptions,
 } from './platforms.js';
 import { editRevoking } from './revocation.js';
-import { edit, numbered, withProblems } from './run-edit.js';
+import { edit, type EditResult, numbered, withProblems } from './run-edit.js';
 import { sharedIdNotice } from './shared-id.js';
 import { recordsOf } from '../shared/fleet-folder/records.js';
 
@@ -157,7 +157,7 @@ export function shownRoot({ general, apps }: PolicyParts): number {
 const AFTER_REVOCATION = `Running instances keep the keys they have until they restart. ${LOSE_MUTUAL_TLS}`;
 
 /** An entry stays when its last version goes: it holds the key epoch and the restrictions of the application. */
-export async function revoke(file: string | undefined, options: PolicyOptions): Promise<CommandResult> {
+export async function revoke(file: string | undefined, options: PolicyOptions): Promise<EditResult> {
   const { appId, osImage: images = [] } = options;
   const hash = versionOf(file, options);
   if (namesPlatforms(rulesOfOptions(options))) {
@@ -180,7 +180,7 @@ export async function revoke(file: string | undefined, options: PolicyOptions): 
   });
 }
 
-function revokePlatforms(appId: string, options: PolicyOptions): Promise<CommandResult> {
+function revokePlatforms(appId: string, options: PolicyOptions): Promise<EditResult> {
   return editRevoking(options, {
     named: [...(options.platform ?? []), ...(options.gcpProject ?? [])],
     remove: (policy) => removePlatforms(policy, appId, options),

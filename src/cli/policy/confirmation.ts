@@ -5,8 +5,8 @@ import { DstackError, messageChain } from '../../lib/errors/base.js';
 import { isDatabaseUrl } from '../../policy-service/database/database-url.js';
 import type { CommandResult } from '../command-result.js';
 import { policyDraft } from '../shared/fleet-folder/paths.js';
-import { loadPolicyFile } from './edit.js';
 import { FLEET_FILE, fleetFileOf, placeOf, type PolicyOptions } from './options.js';
+import type { EditResult } from './run-edit.js';
 
 /** A replica that is not known to decide by the policy. */
 export interface Unconfirmed {
@@ -20,12 +20,12 @@ export type AskFleet = (fleetFile: string, place: string) => Promise<readonly Un
 
 /** Adds to the result of a saved revocation whether it is in force. The status is 4 if a fleet does not confirm that. */
 export async function confirmInForce(
-  saved: CommandResult,
+  saved: EditResult,
   options: PolicyOptions,
   askFleet: AskFleet | null,
 ): Promise<CommandResult> {
   const place = placeOf(options);
-  if (options.dryRun || isDraft(place)) return saved;
+  if (options.dryRun || isDraft(place, saved)) return saved;
   const fleetFile = fleetFileOf(place) ?? (existsSync(FLEET_FILE) ? FLEET_FILE : null);
   if (fleetFile === null) return withoutFleet(saved, place);
   const unconfirmed = await askOrExplain(askFleet, fleetFile, place);
@@ -50,10 +50,9 @@ async function askOrExplain(askFleet: AskFleet | null, fleetFile: string, place:
 }
 
 /** The draft of a repair and an export are put in force by a later command. */
-function isDraft(place: string): boolean {
+function isDraft(place: string, { isExport }: EditResult): boolean {
   if (isDatabaseUrl(place)) return false;
-  const isExport = loadPolicyFile(place).get(['basedOn']) !== undefined && fleetFileOf(place) === null;
-  return isExport || resolve(place) === resolve(policyDraft({ directory: '.' }));
+  return (isExport && fleetFileOf(place) === null) || resolve(place) === resolve(policyDraft({ directory: '.' }));
 }
 
 /** A service reads a database for each answer, and the folder of `dstack dev` has the very file that is served. */

@@ -2,6 +2,7 @@ import { Command, InvalidArgumentError, Option } from 'commander';
 import { readGcpProject } from '../../attestation/platform-rules.js';
 import { PLATFORMS } from '../../attestation/tee-variant.js';
 import { readEnum } from '../../lib/encoding/enum.js';
+import { limitCommandHeap } from '../../daemon/heap-limits.js';
 import type { CommandResult } from '../command-result.js';
 import { epochArgument, hexArguments, once, oneHexArgument, optionValue, several } from '../option-values.js';
 import { addRootEvidenceOptions } from '../online-options.js';
@@ -9,6 +10,7 @@ import type { AskFleet } from './confirmation.js';
 import type { HistoryOptions } from './history.js';
 import type { ExportOptions, ImportOptions } from './transfer.js';
 import type { PolicyOptions } from './options.js';
+import type { EditResult } from './run-edit.js';
 import type { ServeOptions } from './serve.js';
 import type { SetupOptions } from './setup/setup.js';
 
@@ -76,6 +78,7 @@ export function policyCommand(askFleet: AskFleet | null): Command {
     );
   const policy = new Command('policy').description('the policy of a KMS, in a file or in PostgreSQL');
   const edits = [allow, revoke, ...epochCommands(confirmed), ...kmsCommands(confirmed), renumberCommand()];
+  for (const command of edits) command.hook('preAction', limitCommandHeap);
   for (const command of [...edits, list, ...databaseCommands(), setupCommand(), serveCommand()])
     policy.addCommand(command);
   return policy;
@@ -86,8 +89,8 @@ const commands = () => import('./command.js');
 const epochs = () => import('./epochs.js');
 const kms = () => import('./kms-and-roots.js');
 
-type Act = (options: Options, file?: string) => Promise<CommandResult>;
-type Confirmed = (act: Act) => Act;
+type Act<Result = CommandResult> = (options: Options, file?: string) => Promise<Result>;
+type Confirmed = (act: Act<EditResult>) => Act;
 
 /** Makes a command that takes something away wait until the replicas follow it. */
 function confirming(askFleet: AskFleet | null): Confirmed {

@@ -4,7 +4,7 @@ import { CommandError } from '../../lib/errors/command-error.js';
 import { FormatError } from '../../lib/errors/format-error.js';
 import { mayDescendFrom } from '../../kms/policy/file/lineage.js';
 import { policyDigest } from '../../kms/policy/file/policy-digest.js';
-import { POLICY_FORMAT, type PolicyParts } from '../../kms/policy/file/policy-format.js';
+import { partsOfExcerpt, POLICY_FORMAT, type PolicyParts } from '../../kms/policy/file/policy-format.js';
 import { goesBack, type Revision, revisionNumber, revisionOf } from '../../kms/authorization/revision.js';
 import { editedText, type Path } from './edited-text.js';
 
@@ -15,6 +15,7 @@ const isSameHex = (written: unknown, wanted: string): boolean =>
 interface Review {
   readonly parts: PolicyParts;
   readonly problems: readonly string[];
+  /** Each use makes them anew. */
   readonly lines: readonly string[];
 }
 
@@ -29,7 +30,9 @@ export class PolicyDocument {
   /** The changes that `#text` lacks. */
   readonly #unwritten = new Map<string, Path>();
   /** Readings of the present content. */
-  #read: { review?: Review; revision?: Revision } = {};
+  #read: { review?: Review | undefined; revision?: Revision } = {};
+  /** The names in `apps`, by application id. */
+  #names: Map<string, string[]> | undefined;
 
   /** @param follows for a policy in a database: true if it descends from that revision */
   constructor(text: string, follows?: (earlier: Revision) => boolean) {
@@ -65,7 +68,19 @@ export class PolicyDocument {
   review(): Review {
     if (this.#read.review !== undefined) return this.#read.review;
     const { parts, problems } = POLICY_FORMAT.understand(this.#json);
-    return (this.#read.review = { parts, problems, lines: [...POLICY_FORMAT.lines(parts)] });
+    return (this.#read.review = {
+      parts,
+      problems,
+      get lines() {
+        return [...POLICY_FORMAT.lines(parts)];
+      },
+    });
+  }
+
+  /** The parts as `review` has them, but with only that application or none. The other entries cost nothing. */
+  excerpt(appId?: string): PolicyParts {
+    const entries = appId === undefined ? [] : this.apps(appId).map((path) => [path[1], this.get(path)]);
+    return partsOfExcerpt({ ...this.#json, apps: Object.fromEntries(entries) });
   }
 
   get digest(): string {
@@ -76,8 +91,9 @@ export class PolicyDocument {
   apps(appId?: string): Path[] {
     const apps = this.get(['apps']);
     if (apps !== undefined && !isJsonObject(apps)) throw new FormatError('must have an object at apps');
-    const names = Object.keys(apps ?? {}).filter((name) => appId === undefined || isSameHex(name, appId));
-    return names.map((name) => ['apps', name]);
+    if (appId === undefined) return Object.keys(apps ?? {}).map((name) => ['apps', name]);
+    this.#names ??= Map.groupBy(Object.keys(apps ?? {}), plainHex);
+    return (this.#names.get(appId) ?? []).map((name) => ['apps', name]);
   }
 
   get(path: Path): unknown {
@@ -86,17 +102,19 @@ export class PolicyDocument {
 
   /** @param value undefined removes the field */
   set(path: Path, value: unknown): void {
+    this.#updateNames(path);
     let parent = this.#json;
     for (const [at, key] of path.slice(0, -1).entries()) {
       const child = parent[key] === undefined ? (parent[key] = {}) : parent[key];
       if (!isJsonObject(child)) throw new FormatError(`must have an object at ${path.slice(0, at + 1).join('.')}`);
-      parent = child;
+      // The reader of the policy knows an entry by its object, so a changed entry is a new one.
+      parent = at === 0 ? child : (parent[key] = { ...child });
     }
     const name = String(path.at(-1));
     if (value === undefined) delete parent[name];
     else parent[name] = structuredClone(value);
     this.#unwritten.set(JSON.stringify(path), path);
-    this.#read = {};
+    this.#read = this.#isReviewKept(path) ? { review: this.#read.review } : {};
   }
 
   lists(path: Path, hash: string): boolean {
@@ -117,6 +135,20 @@ export class PolicyDocument {
 
   removeAll(path: Path, hashes: ReadonlySet<string>): void {
     this.#removeWhere(path, (item) => typeof item === 'string' && hashes.has(plainHex(item)));
+  }
+
+  /** While these two members are well-formed, nothing in a review depends on them. Otherwise it has no `apps`. */
+  #isReviewKept([top]: Path): boolean {
+    if (top !== 'revision' && top !== 'lineage') return false;
+    return Boolean(this.#read.review?.parts.apps) && this.excerpt().apps !== null;
+  }
+
+  /** Comes before a value is set at that path. */
+  #updateNames([top, name, field]: Path): void {
+    if (top !== 'apps') return;
+    if (name === undefined || field === undefined) this.#names = undefined;
+    else if (this.get([top, name]) === undefined)
+      this.#names?.set(plainHex(name), [...(this.#names.get(plainHex(name)) ?? []), name]);
   }
 
   #removeWhere(path: Path, isUnwanted: (item: unknown) => boolean): boolean {

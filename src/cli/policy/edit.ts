@@ -1,8 +1,10 @@
 import { isDatabaseUrl } from '../../policy-service/database/database-url.js';
 import { extendedLineage } from '../../kms/policy/file/lineage.js';
+import { POLICY_FORMAT, type PolicyParts } from '../../kms/policy/file/policy-format.js';
 import { MAX_REVISION } from '../../kms/authorization/revision.js';
 import { HIGHEST_GUIDE } from '../policy-recovery.js';
 import { MAX_JSON_FILE_BYTES } from '../../lib/config/json-file.js';
+import { linesChanged } from '../../lib/config/watched-json-file.js';
 import { decodeText } from '../../lib/encoding/text.js';
 import { readWholeFileSync } from '../../lib/files/read-file.js';
 import { replacementCheck } from '../../lib/files/replaced-file.js';
@@ -20,7 +22,7 @@ export interface FileEdit {
   readonly path: string;
   /** After the change. */
   readonly policy: PolicyDocument;
-  readonly oldText: string;
+  readonly oldParts: PolicyParts;
   readonly isChanged: boolean;
   readonly added: readonly string[];
   readonly removed: readonly string[];
@@ -91,8 +93,7 @@ function prepare(path: string, policy: PolicyDocument, change: Change, givenUp =
   if (after.problems.length > before.problems.length)
     throw refused(`this edit would add a mistake: ${without(after.problems, before.problems).join('; ')}`);
   if (isChanged) assertFits(policy);
-  const [added, removed] = [without(after.lines, before.lines), without(before.lines, after.lines)];
-  return { path, policy, oldText, isChanged, added, removed };
+  return { path, policy, oldParts: before.parts, isChanged, ...linesChanged(POLICY_FORMAT, before.parts, after.parts) };
 }
 
 function isEmpty(policy: PolicyDocument): boolean {

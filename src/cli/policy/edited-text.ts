@@ -1,5 +1,8 @@
-// Writes changed values into the text of a policy, and leaves the layout of all other lines alone.
-import { applyEdits, findNodeAtLocation, type FormattingOptions, modify, type Node, parseTree } from 'jsonc-parser';
+// Writes changed values into the text of a policy, and leaves the layout of all other lines alone. Each call of the
+// library parses all that it is given, so it gets only the lines around a change.
+import { randomUUID } from 'node:crypto';
+import { applyEdits, type FormattingOptions, modify } from 'jsonc-parser';
+import { type JsonMember, jsonMembers } from '../../lib/encoding/json-member.js';
 
 export type Path = readonly string[];
 
@@ -9,12 +12,19 @@ export interface ChangedValue {
   readonly value: unknown;
 }
 
+/** The characters from `start` to just before `end`. */
+interface Stretch {
+  readonly start: number;
+  readonly end: number;
+}
+
 /** Characters. The library takes quadratic time to lay out one line. */
 const LONG_LINE = 64 * 1024;
+/** Up to this many changes share one abridged text. */
+const FEW_CHANGES = 8;
 
 /**
- * Each call of the library parses all that it is given. So a change within an application gets only the text of that
- * entry, and thousands of them take one pass.
+ * A change within an application gets only the text of that entry, so thousands of them take one pass.
  * @param json the whole result
  */
 export function editedText(text: string, changes: readonly ChangedValue[], json: unknown): string {
@@ -22,40 +32,92 @@ export function editedText(text: string, changes: readonly ChangedValue[], json:
   const indent = /^[ \t]+(?=")/m.exec(text)?.[0] ?? '  ';
   const eol = /\r\n|\r|\n/.exec(text)?.[0] ?? '\n';
   const layout = { insertSpaces: !indent.includes('\t'), tabSize: indent.length, eol };
-  const entries = entriesIn(text);
-  const ofEntries = new Map<Node, ChangedValue[]>();
-  const others: ChangedValue[] = [];
-  for (const { path, value } of changes) {
-    const [top, id = '', ...rest] = path;
-    const entry = top === 'apps' && rest.length > 0 ? entries.get(id) : undefined;
-    if (entry === undefined) others.push({ path, value });
-    else ofEntries.set(entry, [...(ofEntries.get(entry) ?? []), { path: rest, value }]);
-  }
-  const pieces: string[] = [];
-  let end = 0;
-  for (const [entry, own] of [...ofEntries].toSorted(([a], [b]) => a.offset - b.offset)) {
-    pieces.push(text.slice(end, entry.offset), editedEntry(text, entry, own, layout));
-    end = entry.offset + entry.length;
-  }
-  return oneByOne(pieces.join('') + text.slice(end), others, layout);
+  const byApp = Map.groupBy(changes, ({ path }) => (path.length > 2 ? appOf(path) : undefined));
+  const isWithinApps = byApp.keys().some((name) => name !== undefined);
+  const entries = (isWithinApps ? applicationsIn(text) : []).filter(
+    ({ name, valueStart }) => byApp.has(name) && text[valueStart] === '{',
+  );
+  const edited = replaced(
+    text,
+    entries.map(({ name, valueStart, end }) => ({ name, start: valueStart, end })),
+    (entry) => editedEntry(text, entry, byApp.get(entry.name) ?? [], layout),
+  );
+  const done = new Set(entries.flatMap(({ name }) => byApp.get(name) ?? []));
+  const others = changes.filter((change) => !done.has(change));
+  return others.length === 0 ? edited : editedAbridged(edited, others, layout);
 }
 
-/** The value of each member of `apps` that is an object, by its name. */
-function entriesIn(text: string): Map<string, Node> {
-  const root = parseTree(text);
-  const members = (root && findNodeAtLocation(root, ['apps']))?.children ?? [];
-  return new Map(
-    members.flatMap(({ children: [name, value] = [] }): [string, Node][] =>
-      value?.type === 'object' ? [[String(name?.value), value]] : [],
-    ),
+const appOf = ([top, name]: Path): string | undefined => (top === 'apps' ? name : undefined);
+
+function applicationsIn(text: string): JsonMember[] {
+  const apps = jsonMembers(text).find(({ name }) => name === 'apps');
+  return apps === undefined ? [] : jsonMembers(text, apps.valueStart);
+}
+
+/** @param stretches in the order of the text */
+function replaced<One extends Stretch>(
+  text: string,
+  stretches: readonly One[],
+  replacementOf: (stretch: One, index: number) => string,
+): string {
+  const pieces = stretches.map(
+    (one, at) => text.slice(stretches[at - 1]?.end ?? 0, one.start) + replacementOf(one, at),
   );
+  return pieces.join('') + text.slice(stretches.at(-1)?.end ?? 0);
 }
 
 /** The library takes the depth of new lines from the indentation of the first. */
-function editedEntry(text: string, entry: Node, changes: readonly ChangedValue[], layout: FormattingOptions): string {
-  const before = text.slice(Math.max(0, entry.offset - 256), entry.offset);
+function editedEntry(
+  text: string,
+  entry: Stretch,
+  changes: readonly ChangedValue[],
+  layout: FormattingOptions,
+): string {
+  const before = text.slice(Math.max(0, entry.start - 256), entry.start);
   const margin = /[\r\n]([ \t]*)[^\r\n]*$/.exec(before)?.[1] ?? '';
-  return oneByOne(margin + text.slice(entry.offset, entry.offset + entry.length), changes, layout).trimStart();
+  const within = changes.map(({ path, value }) => ({ path: path.slice(2), value }));
+  return oneByOne(margin + text.slice(entry.start, entry.end), within, layout).trimStart();
+}
+
+/**
+ * Gives the same result as `oneByOne`. Meanwhile a placeholder stands for each stretch of applications that the changes
+ * cannot touch. Many changes are halved, so that the applications which the first half adds are hidden from the second.
+ */
+function editedAbridged(text: string, changes: readonly ChangedValue[], layout: FormattingOptions): string {
+  const [untouched, mark] = [untouchedStretches(text, changes), randomUUID()];
+  const short = replaced(text, untouched, (_, index) => `"${mark}-${index}":0`);
+  const half = Math.ceil(changes.length / 2);
+  const edited =
+    changes.length <= FEW_CHANGES
+      ? oneByOne(short, changes, layout)
+      : editedAbridged(editedAbridged(short, changes.slice(0, half), layout), changes.slice(half), layout);
+  const hidden = untouched.map(({ start, end }) => text.slice(start, end));
+  return edited.replaceAll(new RegExp(`"${mark}-(\\d+)":0`, 'g'), (_, index: string) => hidden[Number(index)] ?? '');
+}
+
+/**
+ * The library lays out every line in which it inserts or removes something. That may be a line of a changed entry, of its
+ * neighbours, or of the first or the last entry. So a stretch has only other entries, and shares no line with any of those.
+ */
+function untouchedStretches(text: string, changes: readonly ChangedValue[]): Stretch[] {
+  const changed = new Set(changes.map(({ path }) => appOf(path)));
+  const members = applicationsIn(text);
+  const isChanged = ({ name }: JsonMember): boolean => changed.has(name);
+  const hasBreak = (from: number, to: number): boolean => /[\r\n]/.test(text.slice(from, to));
+  const stretches: Stretch[] = [];
+  let start: number | undefined;
+  for (const [at, member] of members.entries()) {
+    const [previous, next] = [members[at - 1], members[at + 1]];
+    if (previous === undefined || next === undefined || [previous, member, next].some(isChanged)) {
+      start = undefined;
+      continue;
+    }
+    if (start === undefined && hasBreak(previous.end, member.start)) start = member.start;
+    if (start === undefined || !hasBreak(member.end, next.start)) continue;
+    if (stretches.at(-1)?.start === start) stretches.pop();
+    stretches.push({ start, end: member.end });
+  }
+  return stretches;
 }
 
 function oneByOne(text: string, changes: readonly ChangedValue[], formattingOptions: FormattingOptions): string {

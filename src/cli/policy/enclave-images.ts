@@ -14,11 +14,12 @@ export function assertNoSharedEnclaveImage(before: PolicyParts, after: PolicyPar
 
 /** Only the image of an enclave is both an OS image and a compose hash. */
 function entriesOfEnclaveImages({ general, apps }: PolicyParts): ReadonlyMap<string, readonly string[]> {
-  const entries = [...(apps ?? [])].flatMap(([id, entry]) => (typeof entry === 'string' ? [] : [{ id, ...entry }]));
-  const images = new Set([...(general?.osImages ?? []), ...entries.flatMap(({ osImages }) => osImages)]);
+  const images = new Set(general?.osImages);
+  for (const entry of apps?.values() ?? [])
+    if (typeof entry !== 'string') for (const image of entry.osImages) images.add(image);
   const appIds = new Map<string, string[]>();
-  for (const { id, composeHashes } of entries)
-    for (const hash of new Set(composeHashes))
-      if (images.has(hash)) appIds.set(hash, [...(appIds.get(hash) ?? []), id]);
+  for (const [id, entry] of apps ?? [])
+    for (const hash of typeof entry === 'string' ? [] : entry.composeHashes)
+      if (images.has(hash) && appIds.get(hash)?.at(-1) !== id) appIds.set(hash, [...(appIds.get(hash) ?? []), id]);
   return appIds;
 }

@@ -3,7 +3,7 @@ import { LOSE_MUTUAL_TLS } from '../delayed-effects.js';
 import { endStays, entryOf, markLeaked, partOf, refused, setAppEpoch, stayFields } from './changes.js';
 import { firstSafeEpochOf, shownRoot } from './command.js';
 import { announcedPlace, type PolicyOptions, usage } from './options.js';
-import { edit } from './run-edit.js';
+import { edit, type EditResult } from './run-edit.js';
 import type { PolicyDocument } from './document.js';
 import { loadPolicy } from './edit.js';
 import { hasAllowedUnder, pastOfApp, readPast, versionsEverOf } from './past.js';
@@ -94,7 +94,7 @@ export function appEpoch(options: AppOptions & { readonly to: number }): Promise
   });
 }
 
-export async function leaked(options: AppOptions & { readonly to?: number }): Promise<CommandResult> {
+export async function leaked(options: AppOptions & { readonly to?: number }): Promise<EditResult> {
   const place = announcedPlace(options);
   const app = (await loadPolicy(place)).review().parts.apps?.get(options.appId);
   const current = typeof app === 'object' ? app.currentAppEpoch : 0;

@@ -1,9 +1,11 @@
 // `dstack policy history`. The changes are computed from the stored policies, so no editor can misreport them.
 import { hash } from 'node:crypto';
 import type { PolicyTable, StoredRevision } from '../../policy-service/database/policy-table.js';
+import { POLICY_FORMAT } from '../../kms/policy/file/policy-format.js';
+import { linesChanged } from '../../lib/config/watched-json-file.js';
 import { CommandError } from '../../lib/errors/command-error.js';
 import type { CommandResult } from '../command-result.js';
-import { changedLines, without } from './edit.js';
+import { changedLines } from './edit.js';
 import { documentOf, withTable } from './stored.js';
 import { databaseIn, storedDocument } from './transfer.js';
 
@@ -45,13 +47,13 @@ export async function showHistory(options: HistoryOptions): Promise<CommandResul
 async function entriesOf(table: PolicyTable, from: number | undefined): Promise<Entry[]> {
   const entries: Entry[] = [];
   const newest = await table.newest();
-  let lines = documentOf(newest).review().lines;
+  let { parts } = documentOf(newest).review();
   if (newest !== null && from !== undefined && from > newest.number)
     throw new CommandError('REFUSED', `the database has no revision ${from}; its newest is ${newest.number}`);
   let row: StoredRevision | null = newest;
   while (row !== null && (from === undefined ? entries.length < USUAL_COUNT : row.number >= from)) {
     const parent: StoredRevision | null = await table.at(row.parent);
-    const old = parent === null ? [] : storedDocument(parent).review().lines;
+    const old = parent === null ? POLICY_FORMAT.nothing : storedDocument(parent).review().parts;
     entries.push({
       revision: row.number,
       parent: row.parent,
@@ -59,10 +61,9 @@ async function entriesOf(table: PolicyTable, from: number | undefined): Promise<
       author: row.author,
       time: row.time.toISOString(),
       sha256: hash('sha256', row.document),
-      added: without(lines, old),
-      removed: without(old, lines),
+      ...linesChanged(POLICY_FORMAT, old, parts),
     });
-    lines = old;
+    parts = old;
     row = parent;
   }
   return entries;

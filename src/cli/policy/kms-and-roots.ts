@@ -9,7 +9,7 @@ import type { RootEvidenceOptions } from '../shared/evidence/root-options.js';
 import * as changes from './changes.js';
 import { editRevoking } from './revocation.js';
 import { announcedPlace, kmsSettingsOf, type PolicyOptions, usage } from './options.js';
-import { edit } from './run-edit.js';
+import { edit, type EditResult } from './run-edit.js';
 import type { PolicyDocument } from './document.js';
 import { type FileEdit, loadPolicy } from './edit.js';
 import { addPlatforms, changeWarnings, rulesOfOptions } from './platforms.js';
@@ -59,7 +59,7 @@ function* kmsWarnings({ policy }: FileEdit, isPlatformGiven: boolean): Iterable<
     yield `the policy confines KMSs to the platforms [${platforms.join(', ')}]. If this one runs elsewhere, it gets no keys until you repeat this command with --platform`;
 }
 
-export function revokeKms(options: KmsOptions): Promise<CommandResult> {
+export function revokeKms(options: KmsOptions): Promise<EditResult> {
   return editRevoking(options, {
     named: options.measurement,
     remove(policy) {
@@ -101,7 +101,7 @@ export async function registerRoot(
   return edit({ ...options, policy: place }, register);
 }
 
-export function withdrawRoot(options: RootOptions): Promise<CommandResult> {
+export function withdrawRoot(options: RootOptions): Promise<EditResult> {
   const { rootEpoch } = options;
   const name = `root epoch ${rootEpoch}`;
   return editRevoking(options, {

@@ -17,7 +17,7 @@ import {
 } from '../shared/project/platforms.js';
 import { EXPECT, plainHex, readExpectIn } from '../shared/project/project.js';
 import { entryOf, refused } from './changes.js';
-import { PolicyDocument } from './document.js';
+import type { PolicyDocument } from './document.js';
 import type { FileEdit } from './edit.js';
 
 export interface PlatformOptions {
@@ -94,8 +94,7 @@ function write(policy: PolicyDocument, entry: readonly string[], present: Platfo
 }
 
 /** Names the machines that gain or lose their keys by an edit. @param appId null for the entry `kms` */
-export function* changeWarnings({ oldText, policy }: FileEdit, appId: string | null): Iterable<string> {
-  const oldParts = new PolicyDocument(oldText).review().parts;
+export function* changeWarnings({ oldParts, policy }: FileEdit, appId: string | null): Iterable<string> {
   const { parts } = policy.review();
   const before = rulesIn(oldParts, appId);
   const after = rulesIn(parts, appId);

@@ -2,12 +2,11 @@
 import { isDatabaseUrl } from '../../policy-service/database/database-url.js';
 import { DstackError, orNull } from '../../lib/errors/base.js';
 import { CommandError } from '../../lib/errors/command-error.js';
-import type { CommandResult } from '../command-result.js';
 import { refused } from './changes.js';
 import { PolicyDocument } from './document.js';
 import type { FileEdit } from './edit.js';
 import { announcedPlace, type PolicyOptions } from './options.js';
-import { edit } from './run-edit.js';
+import { edit, type EditResult } from './run-edit.js';
 
 interface Revocation {
   /** The values that the operator has named. */
@@ -26,7 +25,7 @@ class NothingToRevoke extends CommandError {}
  * A database also shows what it had before, so there a repeated revocation succeeds.
  * @throws CommandError REFUSED
  */
-export async function editRevoking(options: PolicyOptions, revocation: Revocation): Promise<CommandResult> {
+export async function editRevoking(options: PolicyOptions, revocation: Revocation): Promise<EditResult> {
   const { named, remove, note, warn } = revocation;
   const place = announcedPlace(options);
   const missing = new Set(named);
@@ -34,7 +33,7 @@ export async function editRevoking(options: PolicyOptions, revocation: Revocatio
     for (const value of remove(policy)) missing.delete(value);
     return note === undefined ? [] : [note];
   };
-  const attempt = (): Promise<CommandResult> =>
+  const attempt = (): Promise<EditResult> =>
     edit({ ...options, policy: place }, change, {
       check: () => assertAllFound(revocation, missing, options),
       warn: (edited) => warn?.(edited) ?? [],

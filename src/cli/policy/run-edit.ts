@@ -9,6 +9,13 @@ import { announcedPlace, policyIn, type PolicyOptions } from './options.js';
 
 export const numbered = ({ number }: PolicyDocument): object => (number === 0 ? {} : { revision: number });
 
+const isExport = (policy: PolicyDocument): boolean => policy.get(['basedOn']) !== undefined;
+
+export interface EditResult extends CommandResult {
+  /** True for a file that `dstack policy export` has written. */
+  readonly isExport: boolean;
+}
+
 interface EditExtras {
   /** Describes a file that needs no change. */
   readonly verb?: string;
@@ -25,7 +32,7 @@ export async function edit(
   options: PolicyOptions,
   change: (policy: PolicyDocument, path: string) => string[],
   { verb = 'says', check, warn, givenUp }: EditExtras = {},
-): Promise<CommandResult> {
+): Promise<EditResult> {
   const { dryRun = false } = options;
   let notes: readonly string[] = [];
   const beforeWrite = (prepared: FileEdit): void => {
@@ -40,12 +47,13 @@ export async function edit(
   const { path, policy, isChanged, added, removed } = edited;
   const written = isDatabaseUrl(path) ? `stored revision ${policy.number} in ${path}` : `wrote ${path}`;
   const outcome = dryRun ? `dry run: ${path} was not written` : written;
-  return withProblems(
+  const result = withProblems(
     isChanged ? [...changedLines(edited), outcome, ...notes] : [`${path} ${verb} this already`],
     { policy: path, added, removed, written: isChanged && !dryRun, ...numbered(policy) },
     policy.review().problems,
     [...(warn?.(edited) ?? []), ...sizeWarnings(policy)].map((text) => `Warning: ${text}.`),
   );
+  return { ...result, isExport: isExport(policy) };
 }
 
 /** A mistake elsewhere does not hold up a revocation, but the KMS may not apply all of such a file. */
@@ -65,7 +73,7 @@ export function withProblems(
 
 /** After the move to a database, a habit or an old script edits the file that is left. An export is meant for an import. */
 function assertNoLeftOverFile({ path, policy }: FileEdit): void {
-  if (isDatabaseUrl(path) || policy.get(['basedOn']) !== undefined) return;
+  if (isDatabaseUrl(path) || isExport(policy)) return;
   const fleetFile = join(dirname(path), 'fleet.toml');
   if (isDatabaseUrl(policyIn(fleetFile) ?? ''))
     throw refused(`${fleetFile} names a database, so ${path} is not in force there. Give that URL to --policy`);

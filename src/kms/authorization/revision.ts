@@ -46,13 +46,20 @@ export function revisionOf(json: unknown): Revision {
 /** Unlike the policy digest, this does not depend on the fields that a release knows. */
 export function contentHash(json: unknown): string {
   const content = isJsonObject(json) ? { ...json, revision: undefined, basedOn: undefined, lineage: undefined } : json;
-  return hash('sha256', JSON.stringify(content, withSortedKeys));
+  return hash('sha256', JSON.stringify(withSortedKeys(content)));
 }
 
-function withSortedKeys(_key: string, value: unknown): unknown {
-  return isJsonObject(value)
-    ? Object.fromEntries(Object.entries(value).toSorted(([a], [b]) => (a < b ? -1 : 1)))
-    : value;
+/** A copy, since a replacer would make `JSON.stringify` several times slower. */
+function withSortedKeys(value: unknown): unknown {
+  if (typeof value !== 'object' || value === null) return value;
+  if (!isJsonObject(value)) return (value as readonly unknown[]).map(withSortedKeys);
+  const sorted: Record<string, unknown> = {};
+  for (const key of Object.keys(value).sort())
+    // An assignment to that name would set the prototype.
+    if (key === '__proto__')
+      Object.defineProperty(sorted, key, { value: withSortedKeys(value[key]), enumerable: true });
+    else sorted[key] = withSortedKeys(value[key]);
+  return sorted;
 }
 
 /** True if `offered` is lower than `seen`, or is other content under its number. */

@@ -35,6 +35,20 @@ export interface Format<T extends Parts> {
   ): { readonly parts: T; readonly problems: readonly string[]; readonly warnings?: readonly string[] };
   /** Every setting of the parts, one line each, for the log of changes. */
   lines(parts: T): Iterable<string>;
+  /** Leaves out entries whose lines `other` has too, so that a comparison need not make those lines. */
+  withoutShared?(parts: T, other: T): T;
+}
+
+/** The lines that only one of two contents has. A line that it has twice is named twice. */
+export function linesChanged<T extends Parts>(
+  format: Format<T>,
+  before: T,
+  after: T,
+): { readonly added: readonly string[]; readonly removed: readonly string[] } {
+  const linesOf = (parts: T, other: T): string[] => [...format.lines(format.withoutShared?.(parts, other) ?? parts)];
+  const [old, now] = [linesOf(before, after), linesOf(after, before)];
+  const [inOld, inNow] = [new Set(old), new Set(now)];
+  return { added: now.filter((line) => !inOld.has(line)), removed: old.filter((line) => !inNow.has(line)) };
 }
 
 /** What happened to a file since somebody last asked. */
@@ -142,9 +156,7 @@ export class WatchedJsonFile<T extends Parts> {
   /** Reads the file now. Tells what has changed since the last call, also what a decision has noticed in between. */
   news(): FileNews {
     this.check();
-    const changes = changedLines(this.#format.lines(this.#told), this.#format.lines(this.#last)).map(
-      (line) => `${this.#format.name}: ${line}`,
-    );
+    const changes = changesInWords(this.#format, this.#told, this.#last).map((line) => `${this.#format.name}: ${line}`);
     this.#told = this.#last;
     return { changes, problem: this.#problem && messageChain(this.#problem) };
   }
@@ -204,7 +216,7 @@ export class WatchedJsonFile<T extends Parts> {
     const old = this.#last;
     this.#present = parts;
     this.#last = Object.fromEntries(Object.entries(parts).map(([name, part]) => [name, part ?? old[name]])) as T;
-    const changes = changedLines(this.#format.lines(old), this.#format.lines(this.#last));
+    const changes = changesInWords(this.#format, old, this.#last);
     if (changes.length > 0) log.info({ path, changes, sha256: this.#sha256 }, `the ${this.#format.name} has changed`);
   }
 
@@ -241,11 +253,9 @@ export class WatchedJsonFile<T extends Parts> {
 }
 
 /** Lines that only one of the two has, marked `+` (new) or `-` (gone): at most 32, then the number of further ones. */
-function changedLines(before: Iterable<string>, after: Iterable<string>): readonly string[] {
-  const [old, now] = [new Set(before), new Set(after)];
-  const gone = [...old].filter((line) => !now.has(line)).map((line) => `- ${line}`);
-  const added = [...now].filter((line) => !old.has(line)).map((line) => `+ ${line}`);
-  const all = [...gone, ...added];
+function changesInWords<T extends Parts>(format: Format<T>, before: T, after: T): readonly string[] {
+  const { added, removed } = linesChanged(format, before, after);
+  const all = [...new Set([...removed.map((line) => `- ${line}`), ...added.map((line) => `+ ${line}`)])];
   const told = all.slice(0, MAX_CHANGES).map((line) => line.slice(0, MAX_CHANGE_LENGTH));
   return all.length > MAX_CHANGES ? [...told, `and ${all.length - MAX_CHANGES} more`] : told;
 }

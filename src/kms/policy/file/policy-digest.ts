@@ -2,7 +2,7 @@ import { allowedPlatforms, type PlatformRules } from '../../../attestation/platf
 import { perObject } from '../../../lib/async/per-object.js';
 import { sha256 } from '../../../lib/crypto/sha256.js';
 import { hex } from '../../../lib/encoding/hex.js';
-import { POLICY_FORMAT, type PolicyParts } from './policy-format.js';
+import { type AppRules, linesOfApp, POLICY_FORMAT, type PolicyParts } from './policy-format.js';
 import type { DeviceRules } from './policy-review.js';
 import { oldestStay } from './stays.js';
 
@@ -33,23 +33,24 @@ export function policyDigest({ general, statuses, kms, apps }: PolicyParts): str
 }
 
 /** Kept, because anybody can ask for the digest and a file can have thousands of entries. */
-const appsLine = perObject((written: Apps): string[] => {
-  const apps = new Map(written);
-  const mistakes = oldestStay(written).isStayUnreadable ? ['unreadable stay'] : [];
-  for (const [id, entry] of written) {
-    if (typeof entry === 'string') mistakes.push(`malformed ${id}`);
-    else {
-      const requireSessionBinding = entry.requireSessionBinding || null;
-      const minimumGpuVbios = entry.minimumGpuVbios?.toUpperCase() ?? null;
-      apps.set(id, {
-        ...withDevices(withPlatforms(entry), entry.composeHashes),
-        requireSessionBinding,
-        minimumGpuVbios,
-      });
-    }
+const appsLine = perObject((apps: Apps): string[] => {
+  const lines = oldestStay(apps).isStayUnreadable ? ['unreadable stay'] : [];
+  for (const [id, entry] of apps) {
+    lines.push(`apps.${id}`);
+    if (typeof entry === 'string') lines.push(`malformed ${id}`);
+    else for (const line of meaningOf(entry)) lines.push(`apps.${id}.${line}`);
   }
-  return [`apps ${digestOf([...mistakes, ...POLICY_FORMAT.lines({ ...POLICY_FORMAT.nothing, apps })])}`];
+  return [`apps ${digestOf(lines)}`];
 });
+
+/** Kept, because an edit leaves most entries as they are. */
+const meaningOf = perObject((entry: AppRules): readonly string[] => [
+  ...linesOfApp('', {
+    ...withDevices(withPlatforms(entry), entry.composeHashes),
+    requireSessionBinding: entry.requireSessionBinding || null,
+    minimumGpuVbios: entry.minimumGpuVbios?.toUpperCase() ?? null,
+  }),
+]);
 
 /** Devices count only where they decide: an entry that lists no measurement allows nothing on any of them. */
 function withDevices<Rules extends DeviceRules>(rules: Rules, measurements: readonly string[]): Rules {

@@ -3,6 +3,7 @@ import { DRIVER_VERSION, VBIOS_VERSION } from '../../../attestation/gpu/versions
 import { hasProjectsWithoutGcp, type PlatformRules } from '../../../attestation/platform-rules.js';
 import { readSnpTcbRequirements } from '../../../attestation/sev-snp/tcb-requirements.js';
 import { identityNames, tokenAudiences } from '../../../daemon/config/identity-config.js';
+import { perObject } from '../../../lib/async/per-object.js';
 import { hexValue } from '../../../lib/config/values.js';
 import { sha256 } from '../../../lib/crypto/sha256.js';
 import { hex as bytesToHex } from '../../../lib/encoding/hex.js';
@@ -16,12 +17,14 @@ import {
   deviceWarnings,
   hashProblems,
   isSilentAboutDevices,
+  nullsIn,
   platformWarnings,
+  revisionProblems,
   statusProblems,
 } from './policy-review.js';
 import type { Format } from '../../../lib/config/watched-json-file.js';
-import { MAX_REVISION, readRevision, revisionNumber } from '../../authorization/revision.js';
-import { isLineage } from './lineage.js';
+import { EntryMemory } from './entry-memory.js';
+import { linesOf, withoutSharedEntries } from './policy-lines.js';
 import { noteUnreadableStay } from './stays.js';
 
 const plainHex = (text: string): string => text.toLowerCase().replace(/^0x/, '');
@@ -170,6 +173,7 @@ export type PolicyParts = {
 };
 
 const NOTHING: PolicyParts = { general: null, statuses: null, kms: null, apps: null };
+const lastEntries = new EntryMemory<AppRules>();
 
 /**
  * The auth-simple format (notes/kms.md section 16.3) with `osImages`, `launchTickets`, `minimumGpu…` and `declaredKeys` of
@@ -182,23 +186,33 @@ const NOTHING: PolicyParts = { general: null, statuses: null, kms: null, apps: n
 export const POLICY_FORMAT: Format<PolicyParts> = {
   name: 'policy file',
   nothing: NOTHING,
-  understand: (json, conflicts = []) => understand(json, conflicts),
+  understand: (json, conflicts = []) => understand(json, conflicts, lastEntries),
   *lines({ general: generalRules, statuses, kms: kmsRules, apps }) {
     yield* linesOf('', { ...generalRules, allowedTcbStatuses: statuses }, GENERAL_DEFAULTS);
     yield* linesOf('kms.', kmsRules ?? {}, KMS_DEFAULTS);
     for (const [id, entry] of apps ?? []) {
       yield `apps.${id}`;
-      if (typeof entry === 'string') continue;
-      const { leak, ...rest } = entry;
-      if (leak !== undefined) yield* linesOf(`apps.${id}.leak.`, leak, { composeHashes: [] });
-      yield* linesOf(`apps.${id}.`, rest, APP_DEFAULTS);
+      if (typeof entry !== 'string') yield* linesOfApp(`apps.${id}.`, entry);
     }
   },
+  withoutShared: withoutSharedEntries,
 };
+
+export function* linesOfApp(prefix: string, { leak, ...rest }: AppRules): Iterable<string> {
+  if (leak !== undefined) yield* linesOf(`${prefix}leak.`, leak, { composeHashes: [] });
+  yield* linesOf(prefix, rest, APP_DEFAULTS);
+}
+
+/** Reads an excerpt of a policy, and goes on remembering the entries of the whole. */
+export const partsOfExcerpt = (json: unknown): PolicyParts => understand(json, [], new EntryMemory()).parts;
 
 type Conflicts = NonNullable<Parameters<Format<PolicyParts>['understand']>[1]>;
 
-function understand(json: unknown, conflicts: Conflicts): ReturnType<Format<PolicyParts>['understand']> {
+function understand(
+  json: unknown,
+  conflicts: Conflicts,
+  memory: EntryMemory<AppRules>,
+): ReturnType<Format<PolicyParts>['understand']> {
   if (!isJsonObject(json)) return { parts: NOTHING, problems: ['must be an object'] };
   const { kms: kmsJson = {}, apps: appsJson = {}, revision, basedOn, lineage, ...generalJson } = json;
   const misnumbered = revisionProblems({ revision, basedOn, lineage }, conflicts);
@@ -207,7 +221,7 @@ function understand(json: unknown, conflicts: Conflicts): ReturnType<Format<Poli
   const ofApps = conflicts.filter(({ path }) => path[0] === 'apps' && path.length > 1);
   const ofParts = conflicts.filter((key) => !ofApps.includes(key));
   const ambiguous = new Set(ofParts.map(({ path: [top] }) => (top === 'apps' || top === 'kms' ? top : 'general')));
-  const apps = isJsonObject(appsJson) && !ambiguous.has('apps') ? appEntries(appsJson) : null;
+  const apps = isJsonObject(appsJson) && !ambiguous.has('apps') ? appEntries(appsJson, memory) : null;
   for (const key of ofApps) apps?.set(plainHex(String(key.path[1])), duplicateProblem(key));
   const silent: string[] = [];
   const noteSilence = (path: string, rules: DeviceRules, listed: readonly string[]): void => {
@@ -216,14 +230,17 @@ function understand(json: unknown, conflicts: Conflicts): ReturnType<Format<Poli
   };
   const generalNulls = generalRules.success ? nullsIn('', generalJson) : [];
   const roots = Math.max(1, generalRules.data?.rootEpochs.length ?? Infinity);
-  for (const [name, entry] of Object.entries(isJsonObject(appsJson) ? appsJson : {})) {
-    const id = plainHex(name);
-    const nulls = typeof apps?.get(id) === 'object' ? nullsIn(`apps.${name}.`, entry) : [];
+  const written = isJsonObject(appsJson) ? appsJson : {};
+  for (const name of Object.keys(written)) {
+    const [id, entry] = [plainHex(name), written[name]];
     const rules = apps?.get(id);
-    if (typeof rules === 'object') noteSilence(`apps.${id}`, rules, rules.composeHashes);
-    if (typeof rules === 'object' && (rules.rootEpoch ?? 0) >= roots)
-      apps?.set(id, `apps.${name}.rootEpoch: must be the index of an entry of rootEpochs`);
-    if (nulls.length > 0) apps?.set(id, nulls.join('; '));
+    if (typeof rules === 'object') {
+      noteSilence(`apps.${id}`, rules, rules.composeHashes);
+      if ((rules.rootEpoch ?? 0) >= roots)
+        apps?.set(id, `apps.${name}.rootEpoch: must be the index of an entry of rootEpochs`);
+      const nulls = nullsIn(`apps.${name}.`, entry);
+      if (nulls.length > 0) apps?.set(id, nulls.join('; '));
+    }
     if (apps !== null && typeof apps.get(id) === 'string') {
       noteMalformedEntry(apps, id, entry);
       noteUnreadableStay(apps, entry);
@@ -248,42 +265,32 @@ function understand(json: unknown, conflicts: Conflicts): ReturnType<Format<Poli
       ...problemsIn(parts),
       ...silent,
     ],
-    warnings: [...warningsAbout(parts)],
+    get warnings() {
+      return [...warningsAbout(parts)];
+    },
   };
 }
 
-/** No part of a file may decide while it is not known how old the file is. */
-function revisionProblems(
-  { revision, basedOn, lineage }: Readonly<Record<string, unknown>>,
-  conflicts: Conflicts,
-): string[] {
-  const isNumber = revision === undefined || revisionNumber.safeParse(revision).success;
-  const isOfExport = basedOn === undefined || readRevision(basedOn) !== null;
-  return [
-    ...conflicts.filter(({ path }) => path[0] === 'revision').map(duplicateProblem),
-    ...(isNumber ? [] : [`revision: must be a whole number from 1 to ${MAX_REVISION}`]),
-    ...(lineage === undefined || isLineage(lineage) ? [] : ['lineage: must be as the last edit has written it']),
-    ...(isOfExport ? [] : ['basedOn: must be as the export has written it']),
-  ];
-}
-
-function nullsIn(prefix: string, rules: unknown): string[] {
-  return Object.entries(isJsonObject(rules) ? rules : {})
-    .filter(([, value]) => value === null)
-    .map(([field]) => `${prefix}${field}: null restricts nothing, so give a value or leave the field out`);
-}
-
-function appEntries(json: Readonly<Record<string, unknown>>): Map<string, AppRules | string> {
-  const entries = new Map<string, AppRules | string>();
-  for (const [name, value] of Object.entries(json)) {
-    const id = plainHex(name);
-    entries.set(id, entries.has(id) ? `apps.${name}: must not be there twice` : appEntry(name, id, value));
+function appEntries(
+  json: Readonly<Record<string, unknown>>,
+  memory: EntryMemory<AppRules>,
+): Map<string, AppRules | string> {
+  const [entries, remembered] = [new Map<string, AppRules | string>(), memory.next()];
+  for (const name of Object.keys(json)) {
+    const [id, value] = [plainHex(name), json[name]];
+    if (entries.has(id)) entries.set(id, `apps.${name}: must not be there twice`);
+    else if (!/^[0-9a-f]{40}$/.test(id)) entries.set(id, `apps.${name}: must be named by 20 bytes of hex`);
+    else
+      entries.set(
+        id,
+        remembered(id, value, () => appEntry(name, value)),
+      );
   }
   return entries;
 }
 
-function appEntry(name: string, id: string, value: unknown): AppRules | string {
-  if (!/^[0-9a-f]{40}$/.test(id)) return `apps.${name}: must be named by 20 bytes of hex`;
+/** The rules depend on nothing but the value. */
+function appEntry(name: string, value: unknown): AppRules | string {
   const result = app.safeParse(value);
   if (!result.success) return problemsOf(result.error, `apps.${name}`).join('; ');
   const { leak, currentAppEpoch, declaredKeys, enforceDeclaredKeys } = result.data;
@@ -305,6 +312,10 @@ function usableStatuses(statuses: readonly string[]): readonly string[] | null {
   return statuses.length > 0 && statusProblems(statuses).length === statuses.length ? null : statuses;
 }
 
+const hashProblemsOf = perObject(({ composeHashes, devices, osImages, launchTickets }: AppRules) =>
+  hashProblems('', { composeHashes, devices, osImages, launchTickets }),
+);
+
 function* problemsIn(parts: PolicyParts): Iterable<string> {
   if (parts.apps !== null) yield* contestedNameProblems(parts.apps);
   yield* statusProblems(parts.general?.allowedTcbStatuses ?? []);
@@ -316,8 +327,8 @@ function* problemsIn(parts: PolicyParts): Iterable<string> {
       yield entry;
       continue;
     }
-    const { composeHashes, devices, osImages, launchTickets, currentAppEpoch } = entry;
-    yield* hashProblems(`apps.${id}.`, { composeHashes, devices, osImages, launchTickets });
+    const { composeHashes, currentAppEpoch } = entry;
+    for (const problem of hashProblemsOf(entry)) yield `apps.${id}.${problem}`;
     if (currentAppEpoch > 0 && parts.general?.rootEpochs.length === 0)
       yield `apps.${id}.currentAppEpoch: needs the root keys of the KMS in rootEpochs`;
     for (const hash of composeHashes.filter((each) => leaked.has(each) || entry.leak?.composeHashes.includes(each)))
@@ -334,24 +345,5 @@ function* warningsAbout(parts: PolicyParts): Iterable<string> {
     yield* platformWarnings(`apps.${id}`, entry);
     if (entry.enforceDeclaredKeys && entry.declaredKeys === null)
       yield `apps.${id}: enforceDeclaredKeys has no effect without declaredKeys`;
-  }
-}
-
-/**
- * Yields one line for each list element and for each other value that is set. The policy digest is made of these lines, so
- * an empty value gets a line unless leaving the field out means the same.
- * @param defaults what the schema gives for fields that are left out
- */
-function* linesOf(prefix: string, rules: object, defaults: Readonly<Record<string, unknown>>): Iterable<string> {
-  const textOf = (value: unknown): string => (typeof value === 'string' ? value : JSON.stringify(value));
-  for (const [key, value] of Object.entries(rules) as [string, unknown][]) {
-    if (value === null || value === undefined) continue;
-    if (Array.isArray(value)) {
-      if (!Array.isArray(defaults[key])) yield `${prefix}${key}`;
-      for (const element of value) yield `${prefix}${key} ${textOf(element)}`;
-      continue;
-    }
-    const isEmptyByDefault = !value && value === defaults[key];
-    if (!isEmptyByDefault) yield `${prefix}${key} ${textOf(value)}`;
   }
 }

@@ -4,12 +4,17 @@ import {
   SHARED_ENCLAVE_DEVICE_WARNING,
 } from '../../../attestation/evidence/legacy-device-id.js';
 import type { PlatformRules } from '../../../attestation/platform-rules.js';
+import { duplicateProblem } from '../../../lib/config/json-problems.js';
 import { sha256 } from '../../../lib/crypto/sha256.js';
 import { readEnum } from '../../../lib/encoding/enum.js';
 import { hex, readHex } from '../../../lib/encoding/hex.js';
+import { isJsonObject } from '../../../lib/encoding/json-fields.js';
+import type { DuplicateKey } from '../../../lib/encoding/json.js';
 import { FormatError, tryRead } from '../../../lib/errors/format-error.js';
+import { MAX_REVISION, readRevision, revisionNumber } from '../../authorization/revision.js';
+import { isLineage } from './lineage.js';
 
-// Problems and surprises in a policy file that leave the rest of their entry in force.
+// Problems and surprises in a policy file that its schema does not find.
 
 const MASKED_CHIP_DEVICE_ID = hex(sha256(new Uint8Array(64)));
 
@@ -24,14 +29,38 @@ export function isSilentAboutDevices({ allowAnyDevice, devices }: DeviceRules): 
   return typeof allowAnyDevice !== 'boolean' && devices.length === 0;
 }
 
+/** No part of a file may decide while it is not known how old the file is. */
+export function revisionProblems(
+  { revision, basedOn, lineage }: Readonly<Record<string, unknown>>,
+  conflicts: readonly DuplicateKey[],
+): string[] {
+  const isNumber = revision === undefined || revisionNumber.safeParse(revision).success;
+  const isOfExport = basedOn === undefined || readRevision(basedOn) !== null;
+  return [
+    ...conflicts.filter(({ path }) => path[0] === 'revision').map(duplicateProblem),
+    ...(isNumber ? [] : [`revision: must be a whole number from 1 to ${MAX_REVISION}`]),
+    ...(lineage === undefined || isLineage(lineage) ? [] : ['lineage: must be as the last edit has written it']),
+    ...(isOfExport ? [] : ['basedOn: must be as the export has written it']),
+  ];
+}
+
+export function nullsIn(prefix: string, rules: unknown): string[] {
+  if (!isJsonObject(rules)) return [];
+  return Object.keys(rules)
+    .filter((field) => rules[field] === null)
+    .map((field) => `${prefix}${field}: null restricts nothing, so give a value or leave the field out`);
+}
+
 /** Names each element of the lists that is not a SHA-256 hash in hex. */
 export function hashProblems(
   prefix: string,
   lists: Readonly<Record<string, readonly string[] | null | undefined>>,
 ): string[] {
-  return Object.entries(lists).flatMap(([name, list]) =>
-    elementProblems(prefix + name, list ?? [], (hash) => readHex(hash, 32)),
-  );
+  const problems: string[] = [];
+  for (const [name, list] of Object.entries(lists))
+    if (list?.some((hash) => !/^[0-9a-f]{64}$/.test(hash)))
+      for (const problem of elementProblems(prefix + name, list, (hash) => readHex(hash, 32))) problems.push(problem);
+  return problems;
 }
 
 /** Files written for upstream dstack list "" for platforms without a status. */
