@@ -31,6 +31,7 @@ export function cancelAdditions(plan: Plan, options: ChainOptions, last?: bigint
     ...(options.appId === undefined ? [] : [{ contract: options.appId, values: ofApp }]),
   ].filter(({ values }) => values.length > 0);
   const undoes = ({ to, data }: RawCall): boolean => {
+    if (!revoked.some(({ contract }) => contract === to)) return false;
     const change = entryChangeIn(data);
     if (change !== null && (!change.adds || (last !== undefined && (change.epochs?.first ?? 0n) > last))) return false;
     const names = (value: Hex): boolean => (change === null ? data.includes(value.slice(2)) : change.value === value);

@@ -4,7 +4,7 @@ import { contractFunction, type Hex, ZERO_ADDRESS, ZERO_HASH } from '../../kms/p
 import { APP, KMS } from '../../kms/policy/chain/functions.js';
 import { readBytes, readCall } from '../../kms/policy/chain/votes.js';
 import { accountOf } from './accounts.js';
-import { APP_DEPLOYED, type Deployment, readCreation } from './contract-history.js';
+import { APP_DEPLOYED, type ContractHistory, type Deployment, readCreation } from './contract-history.js';
 import { HAS_ROLE, ownerInWords, ownershipOf, PROPOSER } from './control.js';
 import { addressIn } from './events.js';
 import { inParallel } from './in-parallel.js';
@@ -34,6 +34,13 @@ interface Wanted {
   /** None stands for any device. */
   readonly devices: readonly Hex[];
   readonly isNamed: boolean;
+}
+
+/** An application as the factory has made it. */
+interface Creation extends Deployment {
+  readonly owner: Hex;
+  readonly compose: Hex;
+  readonly device: Hex | undefined;
 }
 
 /** Never replaces an implementation, since that decides who controls every later application. */
@@ -110,10 +117,10 @@ export async function findOrCreateApp(plan: Plan, kms: Rows, options: ChainOptio
  * owner made is preferred, and then the oldest.
  */
 async function findApp(plan: Plan, kmsContract: Hex, wanted: Wanted): Promise<Hex | undefined> {
-  const { deployments } = await plan.historyOf(kmsContract);
-  const verdicts = await inParallel(deployments, (one) => judge(plan, one, wanted));
+  const candidates = (await creationsOf(plan, kmsContract)).get(wanted.compose) ?? [];
+  const verdicts = await inParallel(candidates, (one) => judge(plan, one, wanted));
   const idsOf = (verdict: (typeof verdicts)[number]): Hex[] =>
-    deployments.filter((_, index) => verdicts[index] === verdict).map(({ appId }) => appId);
+    candidates.filter((_, index) => verdicts[index] === verdict).map(({ appId }) => appId);
   const [byOwner, byOthers, alike] = [idsOf('byOwner'), idsOf('byOthers'), idsOf('alike')];
   const [found, ...copies] = [...byOwner, ...byOthers];
   const named = (ids: readonly Hex[]): string =>
@@ -130,20 +137,29 @@ async function findApp(plan: Plan, kmsContract: Hex, wanted: Wanted): Promise<He
   return undefined;
 }
 
-async function judge(
-  plan: Plan,
-  deployment: Deployment,
-  wanted: Wanted,
-): Promise<'byOwner' | 'byOthers' | 'alike' | 'other'> {
-  const { owner, entries } = await readCreation(plan.events, deployment);
-  const valuesIn = (list: Entry['list']): Hex[] =>
-    entries.flatMap((entry) => (entry.list === list ? [entry.value] : []));
-  if ((valuesIn(VERSIONS)[0] ?? ZERO_HASH) !== wanted.compose) return 'other';
+const creationsByHistory = new WeakMap<ContractHistory, Promise<ReadonlyMap<Hex, readonly Creation[]>>>();
+
+/** By their first version. Each costs a request, so they are read once, however many applications are looked for. */
+async function creationsOf(plan: Plan, kmsContract: Hex): Promise<ReadonlyMap<Hex, readonly Creation[]>> {
+  const history = await plan.historyOf(kmsContract);
+  const read = async (deployment: Deployment): Promise<Creation> => {
+    const { owner, entries } = await readCreation(plan.events, deployment);
+    const firstIn = (list: Entry['list']): Hex | undefined => entries.find((entry) => entry.list === list)?.value;
+    return { ...deployment, owner, compose: firstIn(VERSIONS) ?? ZERO_HASH, device: firstIn(DEVICES) };
+  };
+  const creations =
+    creationsByHistory.get(history) ??
+    inParallel(history.deployments, read).then((all) => Map.groupBy(all, ({ compose }) => compose));
+  creationsByHistory.set(history, creations);
+  return creations;
+}
+
+async function judge(plan: Plan, creation: Creation, wanted: Wanted): Promise<'byOwner' | 'byOthers' | 'alike'> {
+  const { appId, deployer, owner, device } = creation;
   if (owner !== wanted.owner) return 'alike';
-  const [device] = valuesIn(DEVICES);
   const hasDevice = device === undefined ? wanted.devices.length === 0 : wanted.devices.includes(device);
-  if (await speaksFor(plan, deployment.deployer, owner)) return hasDevice || wanted.isNamed ? 'byOwner' : 'alike';
-  return hasDevice && (await hasPlainRules(plan, deployment.appId, wanted)) ? 'byOthers' : 'alike';
+  if (await speaksFor(plan, deployer, owner)) return hasDevice || wanted.isNamed ? 'byOwner' : 'alike';
+  return hasDevice && (await hasPlainRules(plan, appId, wanted)) ? 'byOthers' : 'alike';
 }
 
 /** The owner of DstackKms counts too, since it can get every key in any case. */

@@ -2,13 +2,14 @@ import { type AbiValue, type Call, contractFunction, type Hex } from '../../kms/
 import type { View } from '../../kms/policy/chain/block.js';
 import type { Chain } from '../../kms/policy/chain/chain.js';
 import type { Quorum } from '../../kms/policy/chain/quorum.js';
+import { perObject } from '../../lib/async/per-object.js';
 import { PolicyError } from '../../lib/errors/policy-error.js';
 import { CommandError } from '../../lib/errors/command-error.js';
 import { type ContractHistory, readHistory } from './contract-history.js';
 import type { Scope } from './describe.js';
 import type { EventReader } from './event-reader.js';
 import type { EntryChange, RawCall } from './known-calls.js';
-import { type Operation, Timelocks, type WaitingOperation } from './timelock.js';
+import { type Operation, type Timelock, Timelocks, type WaitingOperation } from './timelock.js';
 
 export interface Finding {
   /** `missing` and `listed` come with a transaction; `pending` waits for confirmation. */
@@ -34,6 +35,14 @@ export interface Step {
   };
 }
 
+/** Kept, since a timelock may govern hundreds of applications. */
+const callsByTarget = perObject(({ operations }: Timelock) =>
+  Map.groupBy(
+    operations.flatMap((operation) => operation.calls.map(({ to, data }) => ({ operation, to, data }))),
+    ({ to }) => to,
+  ),
+);
+
 /** What a command has found at one pair of blocks, and the calls that would change it. */
 export class Plan {
   readonly view: View;
@@ -50,14 +59,21 @@ export class Plan {
   appId: Hex | undefined;
   /** The endpoints that know later blocks than the view, in words. */
   newer: readonly string[] = [];
-  readonly #histories = new Map<Hex, Promise<ContractHistory>>();
+  readonly #histories: Map<Hex, Promise<ContractHistory>>;
 
-  constructor(view: View, quorum: Quorum, events: EventReader, appId: Hex | undefined) {
+  /** @param trunk the plan of which this is a branch */
+  constructor(view: View, quorum: Quorum, events: EventReader, appId: Hex | undefined, trunk?: Plan) {
     this.view = view;
     this.quorum = quorum;
     this.events = events;
-    this.timelocks = new Timelocks(view.head, events);
+    this.timelocks = trunk?.timelocks ?? new Timelocks(view.head, events);
     this.appId = appId;
+    this.#histories = trunk === undefined ? new Map() : trunk.#histories;
+  }
+
+  /** An empty plan at the same blocks, which shares the searches of this one. */
+  branch(): Plan {
+    return Object.assign(new Plan(this.view, this.quorum, this.events, this.appId, this), { newer: this.newer });
   }
 
   get scope(): Scope {
@@ -81,11 +97,9 @@ export class Plan {
 
   /** The calls to a contract that its timelocks have ever scheduled, the oldest first. */
   async scheduledCalls(contract: Hex): Promise<readonly { readonly operation: Operation; readonly data: Hex }[]> {
-    return (await this.timelocks.governing(contract))
-      .flatMap(({ operations }) => operations)
-      .flatMap((operation) =>
-        operation.calls.flatMap(({ to, data }) => (to === contract ? [{ operation, data }] : [])),
-      );
+    return (await this.timelocks.governing(contract)).flatMap(
+      (timelock) => callsByTarget(timelock).get(contract) ?? [],
+    );
   }
 
   /** Those of them that are waiting. */
