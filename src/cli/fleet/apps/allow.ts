@@ -14,7 +14,7 @@ import { RULES } from '../planner/rules.js';
 import { readPolicy } from '../policy/change-policy.js';
 import { refused, type Run } from '../run.js';
 import { allowancesDue, creationsDue, lastChangeNumber } from './requests.js';
-import { presentVersion, rootToPin, writeEnclaveSettings } from './versions.js';
+import { type Pinned, presentVersion, rootToPin, writeEnclaveSettings } from './versions.js';
 
 export async function allow(run: Run, names: readonly string[]): Promise<readonly string[]> {
   const { fleet } = run;
@@ -32,8 +32,7 @@ export async function allow(run: Run, names: readonly string[]): Promise<readonl
   }
   if (creationsDue(fleet).length > 0) await converge(run, RULES.createApps);
   await writeEnclaveSettings(run);
-  const asked: [AppEntry, Version][] = [];
-  for (const entry of entries) asked.push([entry, await request(run, entry, pinned)]);
+  const asked = await requestAll(run, entries, pinned);
   const labels = asked.map(([{ name }, { number }]) => `${name}@${number}`).join(', ');
   const current = (await readPolicy(run))?.roots?.current ?? newestServed(fleet);
   if (pinned.epoch > current) {
@@ -55,25 +54,35 @@ function entryNamed({ fleet }: Run, name: string): AppEntry {
   return entry;
 }
 
-/** Records the request for the version that the application's files are now. */
-async function request(run: Run, entry: AppEntry, pinned: Parameters<typeof presentVersion>[3]): Promise<Version> {
+/** Records the requests for the versions that the applications' files are now. A refusal keeps those before it. */
+async function requestAll(run: Run, entries: readonly AppEntry[], pinned: Pinned): Promise<[AppEntry, Version][]> {
   const { fleet } = run;
-  const { name } = entry;
-  const app = readApps(fleet).get(name);
-  if (app === undefined) throw refused(`the contract of ${name} is not final yet. Repeat this command when it is`);
-  const version = await presentVersion(run, entry, app, pinned);
-  if (version.request?.to === 'revoke' || version.number <= (app.revocation?.upTo ?? 0))
-    throw refused(
-      `${name}@${version.number} is being revoked. Let \`${APPLY}\` finish that first, or change ${entry.file}`,
-    );
-  // A repeated command must not propose again what the signers have just cancelled.
-  const isDue = allowancesDue(run, pinned.epoch).some((edit) => edit.name === name && edit.number === version.number);
-  const asked = isDue ? version : { ...version, request: { to: 'allow', after: lastChangeNumber(fleet) } as const };
-  const versions = [...app.versions.filter(({ number }) => number !== asked.number), asked].toSorted(
-    (a, b) => a.number - b.number,
-  );
-  await saveApps(fleet, [[name, { ...app, versions } satisfies App]]);
+  const [apps, after] = [new Map(readApps(fleet)), lastChangeNumber(fleet)];
+  const due = new Set(allowancesDue(run, pinned.epoch).map(({ name, number }) => `${name}@${number}`));
+  const asked: [AppEntry, Version][] = [];
+  try {
+    for (const entry of entries) {
+      const { name } = entry;
+      const app = apps.get(name);
+      if (app === undefined) throw refused(`the contract of ${name} is not final yet. Repeat this command when it is`);
+      const present = await presentVersion(run, entry, app, pinned, apps);
+      assertNotBeingRevoked(entry, app, present);
+      // A repeated command must not propose again what the signers have just cancelled.
+      const isDue = due.has(`${name}@${present.number}`);
+      const version: Version = isDue ? present : { ...present, request: { to: 'allow', after } };
+      const versions = [...app.versions.filter(({ number }) => number !== version.number), version];
+      apps.set(name, { ...app, versions: versions.toSorted((a, b) => a.number - b.number) });
+      asked.push([entry, version]);
+    }
+  } finally {
+    if (asked.length > 0) await saveApps(fleet, apps);
+  }
   return asked;
+}
+
+function assertNotBeingRevoked({ name, file }: AppEntry, app: App, version: Version): void {
+  if (version.request?.to === 'revoke' || version.number <= (app.revocation?.upTo ?? 0))
+    throw refused(`${name}@${version.number} is being revoked. Let \`${APPLY}\` finish that first, or change ${file}`);
 }
 
 /** Says how a version that is allowed gets to run. */

@@ -1,6 +1,6 @@
 // Turns the requests in apps.json into edits of the policy, and records those that the policy has.
 import type { FleetFile } from '../../shared/fleet-file/fleet-file.js';
-import { trustedRoots } from '../../shared/fleet-folder/roots.js';
+import { type Root, trustedRoots } from '../../shared/fleet-folder/roots.js';
 import { type App, readApps, saveApps, type Version } from '../folder/apps.js';
 import { readChanges } from '../folder/changes.js';
 import { type Edit, type EditOf, hasDecision } from '../policy/change.js';
@@ -44,26 +44,28 @@ function uncancelled<One extends Edit & { readonly after: number }>(
   });
 }
 
-const pins = (fleet: FleetFile, { rootEpoch, root }: Version): boolean =>
-  trustedRoots(fleet)[rootEpoch]?.k256_pubkey === root;
+const pins = (roots: readonly Root[], { rootEpoch, root }: Version): boolean => roots[rootEpoch]?.k256_pubkey === root;
 
 /** The requested versions that pin the root of this epoch. No other one is ever proposed, since its root may have leaked. */
 export function allowancesDue(run: Run, epoch: number): EditOf<'allow-version'>[] {
+  const roots = trustedRoots(run.fleet);
   const edits = [...readApps(run.fleet)].flatMap(([name, { id: appId, versions }]) =>
     versions.flatMap((version): EditOf<'allow-version'>[] => {
       const { request, wasAllowed: _wasAllowed, root: _root, ...facts } = version;
-      const isDue = request?.to === 'allow' && version.rootEpoch === epoch && pins(run.fleet, version);
+      const isDue = request?.to === 'allow' && version.rootEpoch === epoch && pins(roots, version);
       return isDue ? [{ kind: 'allow-version', name, appId, after: request.after, ...facts }] : [];
     }),
   );
   return uncancelled(run, edits);
 }
 
-export function isStillAsked(fleet: FleetFile, { name, number }: EditOf<'allow-version'>): boolean {
-  const version = readApps(fleet)
-    .get(name)
-    ?.versions.find((one) => one.number === number);
-  return version?.request?.to === 'allow' && pins(fleet, version);
+export function areStillAsked(fleet: FleetFile, edits: readonly EditOf<'allow-version'>[]): boolean {
+  if (edits.length === 0) return true;
+  const [apps, roots] = [readApps(fleet), trustedRoots(fleet)];
+  return edits.every(({ name, number }) => {
+    const version = apps.get(name)?.versions.find((one) => one.number === number);
+    return version?.request?.to === 'allow' && pins(roots, version);
+  });
 }
 
 function removalOfOthers(
@@ -105,7 +107,8 @@ export function revocationsDue(run: Run): Edit[] {
 
 /** Revokes, in every application that the folder has named, each version that does not pin a root from this epoch on. */
 export function removalsBeforeRoot(fleet: FleetFile, epoch: number): Edit[] {
-  const isSafe = (version: Version): boolean => version.rootEpoch >= epoch && pins(fleet, version);
+  const roots = trustedRoots(fleet);
+  const isSafe = (version: Version): boolean => version.rootEpoch >= epoch && pins(roots, version);
   return [...readApps(fleet)].map(([name, app]) => removalOfOthers(name, app, 0, isSafe));
 }
 

@@ -18,6 +18,10 @@ export async function continueRevocations(run: Run): Promise<Wait | null> {
 export async function revoke(run: Run, targets: readonly string[]): Promise<readonly string[]> {
   const { fleet } = run;
   const [apps, due] = [new Map(readApps(fleet)), revocationsDue(run)];
+  const [after, dueByName] = [
+    lastChangeNumber(fleet),
+    Map.groupBy(due, (edit) => ('after' in edit ? edit.name : null)),
+  ];
   for (const target of targets) {
     const [, name = '', number] = /^([^@]+)(?:@([1-9]\d*))?$/.exec(target) ?? [];
     const app = apps.get(name);
@@ -28,11 +32,10 @@ export async function revoke(run: Run, targets: readonly string[]): Promise<read
       );
     // A repeated command must not propose again what the signers have just cancelled.
     const isDue = (one: number | null): boolean =>
-      due.some((edit) => 'after' in edit && edit.name === name && ('number' in edit ? edit.number : null) === one);
+      (dueByName.get(name) ?? []).some((edit) => ('number' in edit ? edit.number : null) === one);
     const named = number === undefined ? null : Number(number);
     // A revocation of all versions that is under way leaves out those that were asked for since.
     const numbers = named === null && isDue(null) ? versionsAfterRevocation(app) : [named];
-    const after = lastChangeNumber(fleet);
     apps.set(
       name,
       numbers.filter((one) => !isDue(one)).reduce((asked, one) => withRevocation(name, asked, one, after), app),
@@ -41,8 +44,9 @@ export async function revoke(run: Run, targets: readonly string[]): Promise<read
   await saveApps(fleet, apps);
   const wait = await continueRevocations(run);
   const names = new Intl.ListFormat('en').format(targets);
+  const withNumber = new Set(targets.filter((target) => target.includes('@')).map((target) => target.split('@')[0]));
   const staying = [...readApps(fleet)]
-    .filter(([name]) => targets.some((target) => target.startsWith(`${name}@`)))
+    .filter(([name]) => withNumber.has(name))
     .flatMap(([name, { versions }]) =>
       versions
         .slice(-1)

@@ -28,8 +28,13 @@ import { refused, type Run } from '../run.js';
 
 type Facts = Pick<Version, 'composeHash' | 'osImages' | 'platforms' | 'gcpProjects'>;
 
+export interface Pinned {
+  readonly epoch: number;
+  readonly root: Root;
+}
+
 /** The newest verified root, which new versions pin. It is null while that has leaked, or before the first. */
-export function rootToPin(fleet: FleetFile): { readonly epoch: number; readonly root: Root } | null {
+export function rootToPin(fleet: FleetFile): Pinned | null {
   const [roots, { leak, firstSafeEpoch }] = [trustedRoots(fleet), recordsOf(fleet)];
   const [epoch, root] = [roots.length - 1, roots.at(-1)];
   return root === undefined || epoch < Math.max(firstSafeEpoch, leak?.rootEpoch ?? 0) ? null : { epoch, root };
@@ -40,8 +45,9 @@ export async function writeEnclaveSettings({ fleet, say }: Run): Promise<void> {
   const enclaves = fleet.apps.filter(({ kind }) => kind === 'enclave');
   const pin = enclaves.length === 0 ? undefined : rootToPin(fleet)?.root.ca_pubkey;
   if (pin === undefined) return;
+  const apps = readApps(fleet);
   for (const { name } of enclaves) {
-    const id = readApps(fleet).get(name)?.id;
+    const id = apps.get(name)?.id;
     if (
       id !== undefined &&
       (await writeEnclaveFiles(fleet, name, { kms_urls: kmsUrlsOf(fleet), key_provider_id: pin, app_id: id }))
@@ -50,12 +56,16 @@ export async function writeEnclaveSettings({ fleet, say }: Run): Promise<void> {
   }
 }
 
-/** Returns the version that the application's files are now: one of its earlier ones, or the next. */
+/**
+ * Returns the version that the application's files are now: one of its earlier ones, or the next.
+ * @param apps the records of all applications, with the versions that are not saved yet
+ */
 export async function presentVersion(
   run: Run,
   entry: AppEntry,
   app: App,
-  pinned: { epoch: number; root: Root },
+  pinned: Pinned,
+  apps: ReadonlyMap<string, App>,
 ): Promise<Version> {
   const { fleet } = run;
   const { name } = entry;
@@ -66,7 +76,7 @@ export async function presentVersion(
   const fill = (folder: string): Promise<Facts> => describeWorkload(run, entry, app.id, pinned.root, folder, summary);
   const facts =
     entry.kind === 'enclave'
-      ? await describeEnclave(fleet, entry)
+      ? await describeEnclave(fleet, entry, apps)
       : await draftVersion(fleet, name, fill, (draft) => (earlierOf(draft) === undefined ? next : null));
   const earlier = earlierOf(facts);
   if (earlier !== undefined && earlier.root !== pinned.root.k256_pubkey)
@@ -93,12 +103,16 @@ export async function enclaveHash(file: string): Promise<string> {
   return String(Reflect.get(Object((await measureEnclave(file)).json), 'os_image_hash'));
 }
 
-async function describeEnclave(fleet: FleetFile, { name, file }: AppEntry): Promise<Facts> {
+async function describeEnclave(
+  fleet: FleetFile,
+  { name, file }: AppEntry,
+  apps: ReadonlyMap<string, App>,
+): Promise<Facts> {
   if (!namedFileExists(file))
     throw refused(`${file} does not exist. Build it from ${appFolder(fleet, name)}, as docs/guides/cloud.md shows`);
   const hash = await enclaveHash(file);
   // An enclave chooses its id, so it would get the keys of each application that lists its image.
-  for (const [other, { versions }] of readApps(fleet))
+  for (const [other, { versions }] of apps)
     if (other !== name && versions.some(({ composeHash }) => composeHash === hash))
       throw refused(`${file} is an image of ${other}. Build an image for each application`);
   return { composeHash: hash, osImages: [hash], platforms: ['nitro'], gcpProjects: null };

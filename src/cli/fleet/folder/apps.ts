@@ -8,7 +8,7 @@ import { PLATFORMS } from '../../../attestation/tee-variant.js';
 import { hexText } from '../../../lib/config/values.js';
 import { decodeExactText } from '../../../lib/encoding/text.js';
 import { packageFolder } from '../../../lib/files/build-version.js';
-import { keep, keepJson, readKept, readKeptJson } from '../../shared/fleet-folder/disk.js';
+import { keep, keepJson, parseKeptJson, readKept } from '../../shared/fleet-folder/disk.js';
 import type { Folder } from '../../shared/fleet-folder/paths.js';
 import { readPrevious } from '../../shared/project/manifest.js';
 import { APP_COMPOSE, plainHex, readExpectIn } from '../../shared/project/project.js';
@@ -47,10 +47,19 @@ export const appFolder = ({ directory }: Folder, name: string): string => join(d
 export const versionFolder = (fleet: Folder, name: string, number: number): string =>
   join(appFolder(fleet, name), String(number));
 
+const recordSchema = z.object({ apps: z.record(z.string(), appSchema) });
+
+/** A command asks for the records dozens of times, and checks their text only when it has changed. */
+let lastRead: { readonly text: string; readonly apps: ReadonlyMap<string, App> } | undefined;
+
 /** By name. @throws CommandError USAGE */
 export function readApps(fleet: Folder): ReadonlyMap<string, App> {
-  const file = readKeptJson(recordFile(fleet), z.object({ apps: z.record(z.string(), appSchema) }));
-  return new Map(Object.entries(file?.apps ?? {}));
+  const path = recordFile(fleet);
+  if (!existsSync(path)) return new Map();
+  const text = readKept(path);
+  if (lastRead?.text !== text)
+    lastRead = { text, apps: new Map(Object.entries(parseKeptJson(path, text, recordSchema).apps)) };
+  return lastRead.apps;
 }
 
 /** The app-compose.json of a workload's version; null if the folder has none, as for an enclave. */

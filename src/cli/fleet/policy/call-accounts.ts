@@ -2,6 +2,7 @@
 import { PLATFORM_NAMES, platformOf, type TeeVariant } from '../../../attestation/tee-variant.js';
 import { type AbiValue, type Hex, ZERO_HASH } from '../../../kms/policy/chain/abi.js';
 import type { Account, Accountant } from '../../chain/explain.js';
+import { inParallel } from '../../chain/in-parallel.js';
 import {
   ACTIVATE_ROOT,
   argumentsOf,
@@ -70,13 +71,12 @@ export async function accountantOf(file: string, plan: Plan): Promise<Accountant
 async function applicationsOf(fleet: FleetFile, { view, quorum, events }: Plan): Promise<Map<Hex, Proof>> {
   // The findings of this search are no part of the report.
   const plan = new Plan(view, quorum, events, undefined);
-  const apps = new Map<Hex, Proof>();
-  for (const { name, id } of fleet.apps) {
+  const apps = await inParallel(fleet.apps, async ({ name, id }): Promise<[Hex, Proof][]> => {
     const found = id === null ? await findOrCreate(plan, await kmsRows(plan), fleet, name) : (`0x${id}` as const);
     const source = id === null ? 'created under that name for the owner of DstackKms' : 'stated in the fleet file';
-    if (found !== undefined) apps.set(found, { name, source });
-  }
-  return apps;
+    return found === undefined ? [] : [[found, { name, source }]];
+  });
+  return new Map(apps.flat());
 }
 
 async function byChecks(checks: Checks, data: Hex): Promise<readonly Account[]> {

@@ -108,7 +108,8 @@ async function versionsOf(plan: Plan, appId: Hex): Promise<Record<'listed' | 'al
 
 /** The ids of the applications that have a version, or are about to, apart from those with these ids. */
 export async function otherApplications(plan: Plan, { contract }: Rows, known: readonly string[]): Promise<string[]> {
-  const others = (await plan.historyOf(contract)).applications.filter((id) => !known.includes(id.slice(2)));
+  const knownIds = new Set(known.map(prefixed));
+  const others = (await plan.historyOf(contract)).applications.filter((id) => !knownIds.has(id));
   const found = await inParallel(others, async (id) => {
     // A contract with rules of its own has no list that could show it to be empty.
     const hasLists = (await plan.view.head.probe(id, APP.allowAnyDevice)) !== null;

@@ -4,6 +4,7 @@ import { accountOf } from '../../chain/accounts.js';
 import { addEntries } from '../../chain/add-entries.js';
 import { listAllowed } from '../../chain/allowed-entries.js';
 import { cancelAdditions, cancelRoot } from '../../chain/cancellations.js';
+import { inParallel } from '../../chain/in-parallel.js';
 import { entryChangeIn } from '../../chain/known-calls.js';
 import type { Plan, Step } from '../../chain/plan.js';
 import { removeEntries } from '../../chain/remove-entries.js';
@@ -31,23 +32,28 @@ const prefixed = (values: readonly (string | null)[]): Hex[] =>
   values.flatMap((value): Hex[] => (value === null ? [] : [`0x${value}`]));
 
 /**
- * It takes its results out of the plan again, so that one plan, with its searches, serves any number of calls.
+ * Each edit is planned on a branch of its own, so that their requests to the chain go out together.
  * @throws CommandError REFUSED if the contract cannot take an edit
  */
 export async function dueOf(plan: Plan, fleet: FleetFile, edits: readonly Edit[]): Promise<Due> {
   const rows = await kmsRows(plan);
   const [dueEdits, steps, cancellations] = [new Array<Edit>(), new Map<Hex, Step>(), new Map<Hex, Hex>()];
-  for (const edit of edits) {
-    plan.steps.length = plan.findings.length = plan.cancellations.length = 0;
-    await planEdit(plan, rows, fleet, edit, edits);
+  // The first edit that fails is reported, whichever answer comes first.
+  const branches = await inParallel(edits, async (edit) => {
+    const branch = plan.branch();
+    const [outcome] = await Promise.allSettled([planEdit(branch, rows, fleet, edit, edits)]);
+    return { edit, branch, outcome };
+  });
+  for (const { edit, branch, outcome } of branches) {
+    if (outcome.status === 'rejected') throw outcome.reason;
     // A KMS that was never listed is no reason to keep the others.
-    const failure = isRevocation(edit) ? undefined : plan.findings.find(({ status }) => status === 'failed');
+    const failure = isRevocation(edit) ? undefined : branch.findings.find(({ status }) => status === 'failed');
     if (failure !== undefined) throw refused(`cannot ${inWords([edit])}: ${failure.subject}: ${failure.says}`);
-    for (const { id, timelock } of plan.cancellations) cancellations.set(id, timelock);
-    if (plan.steps.every(({ unasked }) => unasked !== undefined)) continue;
+    for (const { id, timelock } of branch.cancellations) cancellations.set(id, timelock);
+    if (branch.steps.every(({ unasked }) => unasked !== undefined)) continue;
     dueEdits.push(edit);
     // A new KMS goes into a pending root epoch too. Machines may share an image or a device, which is added once.
-    for (const step of plan.steps)
+    for (const step of branch.steps)
       if (step.unasked === undefined || (step.unasked.mayBeNew && step.apartAfter === undefined))
         steps.set(`${step.to}${step.call.data.slice(2)}`, step);
   }

@@ -1,12 +1,13 @@
 // Finds out what has become of the changes that were proposed to a chain.
 import { ZERO_HASH } from '../../../kms/policy/chain/abi.js';
 import { CommandError } from '../../../lib/errors/command-error.js';
-import { isStillAsked } from '../apps/requests.js';
+import { areStillAsked } from '../apps/requests.js';
+import { inParallel } from '../../chain/in-parallel.js';
 import { Plan } from '../../chain/plan.js';
 import { idOf, type Proposal, stateOf } from '../../chain/timelock.js';
 import type { FleetFile } from '../../shared/fleet-file/fleet-file.js';
 import { trustedRoots } from '../../shared/fleet-folder/roots.js';
-import type { ChangeRecord } from '../folder/changes.js';
+import { type ChangeRecord, readChanges } from '../folder/changes.js';
 import { readMachines } from '../folder/machines.js';
 import { measurementsOf } from '../machines/machines.js';
 import { dueOf } from './chain-calls.js';
@@ -22,19 +23,19 @@ export function proposalOf({ calls, salt }: ChangeRecord): Proposal {
 }
 
 /**
- * The fate of a change now.
- * @param asked the edits that the command asks for, which may take the change back
+ * Each recorded change with its fate now.
+ * @param asked the edits that the command asks for, which may take a change back
  */
-export async function fateOf(
-  plan: Plan,
-  fleet: FleetFile,
-  record: ChangeRecord,
-  asked: readonly Edit[],
-): Promise<Fate> {
+export function fatesOf(plan: Plan, fleet: FleetFile, asked: readonly Edit[]): Promise<[ChangeRecord, Fate][]> {
+  return inParallel(readChanges(fleet), async (record) => [record, await fateOf(plan, fleet, record, asked)]);
+}
+
+async function fateOf(plan: Plan, fleet: FleetFile, record: ChangeRecord, asked: readonly Edit[]): Promise<Fate> {
   if (!isOpen(record)) return record.fate;
   const fate = await (record.form === 'operation' ? fateOfOperation(plan, record) : fateOfCalls(plan, fleet, record));
   if (fate !== 'unsent' && fate !== 'scheduled') return fate;
-  const isRight = record.edits.every((edit) => isStillWanted(fleet, edit, asked));
+  const versions = record.edits.filter((edit) => edit.kind === 'allow-version');
+  const isRight = areStillAsked(fleet, versions) && record.edits.every((edit) => isStillWanted(fleet, edit, asked));
   return isRight && record.owner === (await ownerOf(plan, fleet)) ? fate : 'withdrawn';
 }
 
@@ -74,9 +75,8 @@ async function fateOfCalls(plan: Plan, fleet: FleetFile, record: ChangeRecord): 
   return (await isNeededBy(final).catch(unlessRefused)) === false ? 'done' : 'executed';
 }
 
-/** False for a machine that is gone or is being removed, a version that is taken back, and a root that is given up. */
+/** False for a machine that is gone or is being removed, and for a root that is given up. */
 function isStillWanted(fleet: FleetFile, edit: Edit, asked: readonly Edit[]): boolean {
-  if (edit.kind === 'allow-version') return isStillAsked(fleet, edit);
   if ('root' in edit) return trustedRoots(fleet)[edit.epoch]?.k256_pubkey === edit.root.k256Pubkey;
   if (edit.kind !== 'allow-kms' && edit.kind !== 'carry-over') return true;
   const removed = asked.flatMap((one) => (one.kind === 'remove-kms' ? one.measurements : []));

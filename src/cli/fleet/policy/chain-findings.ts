@@ -7,7 +7,7 @@ import type { Run } from '../run.js';
 import type { Picture } from '../state/picture.js';
 import { isOnChain, kmsCommand } from './by-hand.js';
 import { readPolicy } from './change-policy.js';
-import { hasDecision, inWords } from './change.js';
+import { type Edit, hasDecision, inWords } from './change.js';
 import { measurementsIn, type PolicyView } from './policy.js';
 
 /** Also returns the whole view of the policy, which is null if that was not read. */
@@ -46,9 +46,9 @@ function* kmsFindings({ fleet, machines, replicas, retired, otherKmss }: Picture
 /** The changes that wait, and those that were cancelled and not asked for again. */
 function* changeFindings({ changes }: PolicyView): Iterable<Finding> {
   for (const [index, { number, edits, fate, wait }] of changes.entries()) {
-    const later = changes.slice(index + 1).flatMap((change) => change.edits);
+    const isAskedLater = (edit: Edit): boolean => changes.slice(index + 1).some((one) => hasDecision(one.edits, edit));
     if (wait !== null) yield wait;
-    else if (fate === 'cancelled' && !edits.some((edit) => hasDecision(later, edit)))
+    else if (fate === 'cancelled' && !edits.some(isAskedLater))
       yield finding('NOTE', String(number), `Change ${number}, to ${inWords(edits)}, was cancelled.`);
   }
 }

@@ -1,6 +1,7 @@
 // Proposes a change to a chain. Its record is saved before its file, so that a killed command proposes nothing twice.
 import { isDeepStrictEqual } from 'node:util';
 import { contractFunction, ZERO_HASH } from '../../../kms/policy/chain/abi.js';
+import { inParallel } from '../../chain/in-parallel.js';
 import { ACTIVATE_ROOT, argumentsOf, entryChangeIn, REGISTER_ROOT, WITHDRAW_ROOT } from '../../chain/known-calls.js';
 import { nextOperation, vetoOf } from '../../chain/operations.js';
 import type { Plan, Step } from '../../chain/plan.js';
@@ -10,7 +11,7 @@ import { type Stopped, stoppedAt } from '../finding.js';
 import { type ChangeRecord, readChanges, removeChangeFiles, saveChanges } from '../folder/changes.js';
 import { refused, type Run } from '../run.js';
 import { type Due, dueOf } from './chain-calls.js';
-import { fateOf, isOpen } from './chain-fates.js';
+import { fatesOf, isOpen } from './chain-fates.js';
 import { findOrCreate } from './chain-apps.js';
 import { ownerOf } from './chain-owner.js';
 import { headingOf, joined, offer, type Sendable, waitFor } from './chain-waits.js';
@@ -33,7 +34,7 @@ type Open = readonly [record: ChangeRecord, calls: readonly Sendable[]];
 export async function proposeOnChain(run: Run, plan: Plan, change: Change): Promise<Progress> {
   const { fleet } = run;
   const proposing = { run, plan, change };
-  for (const record of readChanges(fleet)) await setFate(run, record, await fateOf(plan, fleet, record, change.edits));
+  for (const [record, fate] of await fatesOf(plan, fleet, change.edits)) await setFate(run, record, fate);
   const due = await dueOf(plan, fleet, change.edits);
   if (activates(due.edits)) await demandSafeActivation(proposing);
   const open = await cancellationFor(proposing, due);
@@ -56,12 +57,12 @@ export async function proposeOnChain(run: Run, plan: Plan, change: Change): Prom
 
 /** An id counts once its block is final, since it may change until then. */
 async function idsOfCreated({ run, plan }: Proposing, done: readonly Edit[]): Promise<Map<string, string>> {
-  const ids = new Map<string, string>();
-  for (const edit of done) {
-    const id = edit.kind === 'create-app' && (await findOrCreate(plan, await kmsRows(plan), run.fleet, edit.name));
-    if (id && (await plan.view.confirmed.hasCode(id))) ids.set(edit.name, id.slice(2));
-  }
-  return ids;
+  const creations = done.filter((edit) => edit.kind === 'create-app');
+  const ids = await inParallel(creations, async ({ name }): Promise<[string, string][]> => {
+    const id = await findOrCreate(plan.branch(), await kmsRows(plan), run.fleet, name);
+    return id !== undefined && (await plan.view.confirmed.hasCode(id)) ? [[name, id.slice(2)]] : [];
+  });
+  return new Map(ids.flat());
 }
 
 const callsOf = (calls: readonly Sendable[]): ChangeRecord['calls'] =>

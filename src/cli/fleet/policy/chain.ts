@@ -1,6 +1,7 @@
 // The policy in a contract. The commands only read the chain, and write the files that its owners send.
 import type { ChainConfig } from '../../../kms/config/chain-config.js';
 import { ZERO_HASH } from '../../../kms/policy/chain/abi.js';
+import { inParallel } from '../../chain/in-parallel.js';
 import { LISTS } from '../../chain/known-calls.js';
 import { withPlan } from '../../chain/newest-plan.js';
 import type { Plan } from '../../chain/plan.js';
@@ -10,14 +11,13 @@ import type { FleetFile } from '../../shared/fleet-file/fleet-file.js';
 import { rootFile } from '../../shared/fleet-folder/paths.js';
 import { shellWord } from '../../shell-word.js';
 import { finding } from '../finding.js';
-import { readChanges } from '../folder/changes.js';
 import { readMachines } from '../folder/machines.js';
 import { measurementsOf } from '../machines/machines.js';
 import { refused, type Run } from '../run.js';
 import { readApplications } from './chain-apps.js';
 import { askAboutOwner, doubtsAboutOwner, withOwnersEdits } from './chain-owner.js';
 import { allowedKmss } from './chain-calls.js';
-import { fateOf, isOpen } from './chain-fates.js';
+import { fatesOf, isOpen } from './chain-fates.js';
 import { proposeOnChain } from './chain-proposal.js';
 import { waitFor } from './chain-waits.js';
 import { type Change, type Edit, inWords } from './change.js';
@@ -79,16 +79,15 @@ async function read(plan: Plan, fleet: FleetFile, whole: boolean): Promise<Polic
 
 /** Those of the folder's machines that the current root epoch lists. That needs no search. */
 async function knownKmss(plan: Plan, { current }: Rows, fleet: FleetFile): Promise<AllowedKms[]> {
-  const allowed: AllowedKms[] = [];
-  for (const measurement of [...readMachines(fleet), ...readMachines(fleet, 'retired')].flatMap(measurementsOf))
-    if ((await lists(plan, measurement, current)) === true) allowed.push({ measurement, isInForce: true });
-  return allowed;
+  const measurements = [...readMachines(fleet), ...readMachines(fleet, 'retired')].flatMap(measurementsOf);
+  const listed = await inParallel(measurements, (measurement) => lists(plan, measurement, current));
+  return measurements.filter((_, at) => listed[at] === true).map((measurement) => ({ measurement, isInForce: true }));
 }
 
 async function changesOf(plan: Plan, fleet: FleetFile): Promise<ProposedChange[]> {
   const changes: ProposedChange[] = [];
-  for (const stored of readChanges(fleet)) {
-    const record = { ...stored, fate: await fateOf(plan, fleet, stored, []) };
+  for (const [stored, fate] of await fatesOf(plan, fleet, [])) {
+    const record = { ...stored, fate };
     // A file that is still there was for the stage that was last seen.
     const wait = isOpen(record) ? await waitFor(plan, fleet, record, record.fate === stored.fate) : null;
     changes.push({ number: record.number, edits: record.edits, fate: record.fate, wait });

@@ -1,5 +1,6 @@
 // A change of the policy as plain data. Hex is in lower case, without 0x. Making an edit twice changes nothing.
 import { z } from 'zod';
+import { perObject } from '../../../lib/async/per-object.js';
 import { PLATFORMS } from '../../../attestation/tee-variant.js';
 import type { Root } from '../../shared/fleet-folder/roots.js';
 import type { Code } from '../finding.js';
@@ -164,8 +165,12 @@ export const activates = (edits: readonly Edit[]): boolean => edits.some(({ kind
 
 /** True if one of these edits is the same decision as `edit`, even with another detail, such as a corrected device. */
 export function hasDecision(edits: readonly Edit[], edit: Edit): boolean {
-  return edits.some((other) => decisionOf(other) === decisionOf(edit));
+  return decisionsIn(edits).has(keptDecisionOf(edit));
 }
+
+/** Kept, since one list of hundreds is searched for each edit of another. No list of edits is ever changed. */
+const decisionsIn = perObject((edits: readonly Edit[]): ReadonlySet<string> => new Set(edits.map(decisionOf)));
+const keptDecisionOf = perObject(decisionOf);
 
 function decisionOf(edit: Edit): string {
   if (edit.kind === 'remove-other-kmss') return JSON.stringify([edit.kind, edit.kept.toSorted()]);

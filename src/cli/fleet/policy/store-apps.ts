@@ -3,7 +3,6 @@ import { sha256 } from '../../../lib/crypto/sha256.js';
 import { hex } from '../../../lib/encoding/hex.js';
 import { entryOf, refused } from '../../policy/changes.js';
 import type { PolicyDocument } from '../../policy/document.js';
-import { assertNoSharedEnclaveImage } from '../../policy/enclave-images.js';
 import { addPlatforms } from '../../policy/platforms.js';
 import type { FleetFile } from '../../shared/fleet-file/fleet-file.js';
 import { recordsOf } from '../../shared/fleet-folder/records.js';
@@ -17,11 +16,11 @@ export function idOfName(fleet: FleetFile, name: string): string {
   return hex(sha256(`dstack application\n${first.k256_pubkey}\n${name}`)).slice(0, 40);
 }
 
-/** Returns a note if that has ended the application's stay. */
+/** Returns a note if that has ended the application's stay. The caller checks that no enclave's image is shared. */
 export function allowVersion(fleet: FleetFile, policy: PolicyDocument, edit: EditOf<'allow-version'>): string[] {
   const { name, number, appId, composeHash, platforms, gcpProjects } = edit;
   const entry = policy.apps(appId)[0] ?? ['apps', appId];
-  const [before, isNew] = [policy.review().parts, policy.get(entry) === undefined];
+  const isNew = policy.get(entry) === undefined;
   const lists = [[...entry, 'leak', 'composeHashes'], ['leakedComposeHashes']];
   if (lists.some((list) => policy.lists(list, composeHash)) || recordsOf(fleet).leakedVersions.includes(composeHash))
     throw refused(
@@ -29,7 +28,6 @@ export function allowVersion(fleet: FleetFile, policy: PolicyDocument, edit: Edi
     );
   policy.add([...entry, 'composeHashes'], composeHash);
   for (const image of edit.osImages) policy.add([...entry, 'osImages'], image);
-  assertNoSharedEnclaveImage(before, policy.review().parts);
   // Machines may run under an existing entry, so its platforms and devices stay.
   if (isNew) {
     policy.set([...entry, 'allowAnyDevice'], true);

@@ -1,4 +1,5 @@
 // The policy in a store, which is the file or the database that fleet.toml names. A change is one edit of it.
+import type { PolicyParts } from '../../../kms/policy/file/policy-format.js';
 import {
   activateRoot,
   allowKms,
@@ -14,6 +15,7 @@ import {
 } from '../../policy/changes.js';
 import type { PolicyDocument } from '../../policy/document.js';
 import { editPolicy, loadPolicy } from '../../policy/edit.js';
+import { assertNoSharedEnclaveImage } from '../../policy/enclave-images.js';
 import { type FleetFile, hasDatabase } from '../../shared/fleet-file/fleet-file.js';
 import { policyOptions } from '../../shared/fleet-file/policy-places.js';
 import { namesPlatforms } from '../../shared/project/platforms.js';
@@ -72,16 +74,29 @@ async function propose(run: Run, place: string, change: Change): Promise<Progres
  */
 async function save(run: Run, place: string, edits: readonly Edit[], isRevoking: boolean): Promise<void> {
   const { fleet, say } = run;
-  const makeAll = (policy: PolicyDocument): string[] => edits.flatMap((edit) => make(fleet, policy, edit) ?? []);
   const trial = await loadPolicy(place);
   const before = trial.text;
-  const notes = makeAll(trial);
+  const notes = makeAll(fleet, trial, edits);
   if (trial.text === before) return;
   const { warning = null } = isRevoking ? {} : await demandPolicyInForce(run);
   if (warning !== null) say(warning);
   say(`Changing the policy: ${withValues(edits)}.`);
-  await editPolicy(place, (policy) => void makeAll(policy));
+  await editPolicy(place, (policy) => void makeAll(fleet, policy, edits));
   for (const note of notes) say(note);
+}
+
+/** The check of enclave images reads every entry, so all versions that are allowed in a row share one. */
+function makeAll(fleet: FleetFile, policy: PolicyDocument, edits: readonly Edit[]): string[] {
+  const notes: string[] = [];
+  let beforeVersions: PolicyParts | null = null;
+  for (const [at, edit] of edits.entries()) {
+    if (edit.kind === 'allow-version') beforeVersions ??= policy.review().parts;
+    notes.push(...(make(fleet, policy, edit) ?? []));
+    if (beforeVersions === null || edits[at + 1]?.kind === 'allow-version') continue;
+    assertNoSharedEnclaveImage(beforeVersions, policy.review().parts);
+    beforeVersions = null;
+  }
+  return notes;
 }
 
 /** Returns a note on each thing that the edit has added besides what its words say. */
@@ -130,8 +145,8 @@ function make(fleet: FleetFile, policy: PolicyDocument, edit: Edit): string[] | 
   }
 }
 
-const allowedKmss = (policy: PolicyDocument): readonly string[] => policy.review().parts.kms?.mrAggregated ?? [];
-const currentRootEpoch = (policy: PolicyDocument): number => policy.review().parts.general?.currentRootEpoch ?? 0;
+const allowedKmss = (policy: PolicyDocument): readonly string[] => policy.excerpt().kms?.mrAggregated ?? [];
+const currentRootEpoch = (policy: PolicyDocument): number => policy.excerpt().general?.currentRootEpoch ?? 0;
 
 /**
  * With a fleet's first machine, a new policy also gets a revision and the KMSs' platforms. It gets those only while it

@@ -35,8 +35,8 @@ export async function movedApps(
   if (withoutStay.length === 0) return [];
   const past = await readPast(fleet.policy);
   if (past !== null) return withoutStay.filter((appId) => pastOfApp(past, appId).stayedWithRoot >= epoch);
-  const { stayed } = preparationOf(fleet, root);
-  return withoutStay.filter((appId) => stayed.includes(appId));
+  const stayed = new Set(preparationOf(fleet, root).stayed);
+  return withoutStay.filter((appId) => stayed.has(appId));
 }
 
 /** Records the stays in a policy file, which has no history that would tell a moved application from a new one. */

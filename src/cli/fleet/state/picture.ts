@@ -229,7 +229,7 @@ export async function readStore(fleet: FleetFile, before?: Store | null): Promis
  */
 async function describeStore(fleet: FleetFile, path: string, before?: Store | null): Promise<Store> {
   const policy = await loadPolicy(path);
-  const { parts, problems, lines } = policy.review();
+  const { parts, problems } = policy.review();
   return {
     path,
     isDatabase: hasDatabase(fleet),
@@ -238,7 +238,9 @@ async function describeStore(fleet: FleetFile, path: string, before?: Store | nu
     follows: (seen) => policy.follows(seen),
     isMadeFrom: isMadeFrom(policy.get([])),
     parts,
-    lines,
+    get lines() {
+      return policy.review().lines;
+    },
     problems,
     digest: policy.digest,
   };

@@ -30,8 +30,12 @@ export function readKept(path: string, decode = decodeText): string {
 
 /** Reads a file that `keepJson` has written. Returns null if it does not exist. @throws CommandError USAGE */
 export function readKeptJson<T>(path: string, schema: z.ZodType<T>): T | null {
-  if (!existsSync(path)) return null;
-  const json = readNamed(path, () => readJson(readKept(path)));
+  return existsSync(path) ? parseKeptJson(path, readKept(path), schema) : null;
+}
+
+/** The same for the text of that file. */
+export function parseKeptJson<T>(path: string, text: string, schema: z.ZodType<T>): T {
+  const json = readNamed(path, () => readJson(text));
   const { data } = schema.safeParse(json);
   if (data === undefined || Reflect.get(Object(json), 'version') !== 1)
     throw new CommandError(

@@ -1,7 +1,8 @@
 // `dstack fleet allow` and `revoke` under a policy file, in order. The oracle is the key that a booting guest gets.
-import { globSync, readFileSync } from 'node:fs';
+import { globSync, readFileSync, writeFileSync } from 'node:fs';
 import { join } from 'node:path';
 import { afterAll, expect, it, vi } from 'vitest';
+import { readApps } from '../../../../src/cli/fleet/folder/apps.js';
 import { APP, Operator } from '../../../support/fleet/operator.js';
 import { startPractice } from '../../../support/fleet/practice.js';
 import { Workloads } from '../../../support/fleet/workloads.js';
@@ -91,4 +92,16 @@ it('allows a version while the replicas that have the root are being replaced', 
   workloads.release('web', 4);
   expect(await operator.run('allow web')).toContain('Allowed web@4.');
   await workloads.expectKey('web@4', 'a');
+});
+
+it('keeps the requests that came before a refused one, and allows several applications in one edit', async () => {
+  for (const name of ['shop', 'mail']) workloads.add(name);
+  const compose = join(practice.directory, 'mail/docker-compose.yaml');
+  writeFileSync(compose, 'services: [');
+  await operator.run('allow shop mail', 2);
+  expect(readApps(practice).get('shop')?.versions).toMatchObject([{ request: { to: 'allow' } }]);
+  workloads.release('mail', 1);
+  const { revision } = operator.policy;
+  expect(await operator.run('allow mail')).toMatch(/Changing the policy: allow shop@1 on tdx and allow mail@1 on tdx/);
+  expect(operator.policy.revision).toBe(revision + 1);
 });

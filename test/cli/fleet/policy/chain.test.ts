@@ -4,6 +4,7 @@ import { tmpdir } from 'node:os';
 import { join } from 'node:path';
 import { expect, it, onTestFinished, vi } from 'vitest';
 import { runChainCommand } from '../../../../src/cli/chain/command.js';
+import { EventReader } from '../../../../src/cli/chain/event-reader.js';
 import { readChanges } from '../../../../src/cli/fleet/folder/changes.js';
 import { proposalOf } from '../../../../src/cli/fleet/policy/chain-fates.js';
 import { chainPolicy } from '../../../../src/cli/fleet/policy/chain.js';
@@ -14,6 +15,7 @@ import { distrustPendingRoot, saveRoot, saveServedCa } from '../../../../src/cli
 import { CANCEL, idOf } from '../../../../src/cli/chain/timelock.js';
 import { chainOf, chainTable } from '../../../../src/kms/config/chain-config.js';
 import { contractFunction } from '../../../../src/kms/policy/chain/abi.js';
+import { Block } from '../../../../src/kms/policy/chain/block.js';
 import { runScript } from '../../../support/chain/cast.js';
 import { Governance } from '../../../support/chain/governance.js';
 import { forwardTo, startProxy } from '../../../support/chain/rpc-proxy.js';
@@ -199,4 +201,36 @@ it('replaces a leaked root in one operation, and without a complete search only 
     kmss: [{ measurement: B, isInForce: true }],
     isComplete: true,
   });
+});
+
+it('reads the creation of each application once, and asks about all of them together', async () => {
+  const { policy, propose, send } = await start('safe');
+  const creations = ['web', 'shop', 'mail', 'chat'].map((name): Edit => ({ kind: 'create-app', name }));
+  await propose(...creations);
+  await send(1);
+  const { hasCode } = Block.prototype;
+  const [inBlock, asked] = [vi.spyOn(EventReader.prototype, 'inBlock'), vi.spyOn(Block.prototype, 'hasCode')];
+  onTestFinished(() => void vi.restoreAllMocks());
+  await propose(...creations);
+  inBlock.mockClear();
+  const { created } = await policy().propose({ code: 'ALLOW_KMS', subject: '', edits: creations });
+  expect([created.size, inBlock.mock.calls.length]).toEqual([4, 4]);
+
+  const [waiting, ids] = [new Set<string>(), [...created.values()].map((id) => `0x${id}`)];
+  let together = 0;
+  asked.mockImplementation(function (this: Block, address) {
+    if (ids.includes(address)) together = Math.max(together, waiting.add(address).size);
+    return hasCode.call(this, address).finally(() => waiting.delete(address));
+  });
+  await propose(
+    ...[...created].map(([name, appId]): Edit => ({
+      kind: 'remove-version',
+      name,
+      appId,
+      after: 0,
+      number: 1,
+      composeHash: A,
+    })),
+  );
+  expect(together).toBe(4);
 });
