@@ -13,7 +13,7 @@ import { tryRead } from '../../src/lib/errors/format-error.js';
 import { PolicyTexts } from '../support/policy-texts.js';
 
 vi.mock('jsonc-parser', async (original) => {
-  const library = await original<typeof import('jsonc-parser')>();
+  const library = await original<{ modify: typeof modify }>();
   return { ...library, modify: vi.fn(library.modify) };
 });
 

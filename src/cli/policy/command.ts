@@ -32,7 +32,7 @@ import { edit, type EditResult, numbered, withProblems } from './run-edit.js';
 import { sharedIdNotice } from './shared-id.js';
 import { recordsOf } from '../shared/fleet-folder/records.js';
 
-export async function allow(file: string | undefined, options: PolicyOptions): Promise<CommandResult> {
+export async function allow(file: string | undefined, options: PolicyOptions): Promise<EditResult> {
   const { osImage: images = [], device: devices = [] } = options;
   const hash = versionOf(file, options);
   // A set, since the edit of a database may be repeated.
