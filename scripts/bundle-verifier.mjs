@@ -45,7 +45,15 @@ export async function bundleVerifier(file) {
 
 /** The same with Node's own cryptography, which is many times as fast. Its packages are among those of the other. */
 export async function bundleVerifierForNode(file) {
-  const bundle = await rolldown({ input: join(root, `${ENTRY}.ts`), platform: 'node', onLog });
+  // For the platform `node`, the bundle would get the UMD build of jsonc-parser, which requires its files while it runs.
+  const resolve = { mainFields: ['module', 'main'] };
+  const bundle = await rolldown({
+    input: join(root, `${ENTRY}.ts`),
+    platform: 'neutral',
+    resolve,
+    external: /^node:/,
+    onLog,
+  });
   await bundle.write({ file, codeSplitting: false });
   await bundle.close();
 }

@@ -121,7 +121,12 @@ function upstreamKms(keys: string): Record<string, unknown> {
   const [key, certs, ca] = ['rpc.key', 'rpc.crt', 'tmp-ca.crt'].map((name) => join(keys, name));
   return {
     rpc: { tls: { key, certs, mutual: { ca_certs: ca } } },
-    core: { auth_api: { type: 'dev' }, enforce_self_authorization: false, attest_rpc_cert: false, image: { verify: false, cache_dir: keys } },
+    core: {
+      auth_api: { type: 'dev' },
+      enforce_self_authorization: false,
+      attest_rpc_cert: false,
+      image: { verify: false, cache_dir: keys },
+    },
   };
 }
 

@@ -1,6 +1,7 @@
 // Both verifier libraries, as a program in Node imports them.
 import { randomBytes } from 'node:crypto';
-import dcapQvl from '@phala/dcap-qvl';
+// The newest release of that package verifies in JavaScript, and is much slower.
+import dcapQvl from 'dcap-qvl-fastest';
 import type * as Verify from '../../src/attestation/index.js';
 import { recordingJson } from '../../src/attestation/recording.js';
 import { encodeAttestation } from '../../src/attestation/wire/decode.js';

@@ -3,7 +3,10 @@ import secp256k1 from 'secp256k1';
 
 type Check = () => boolean;
 
-function inOpenSsl(hash: string | null, { privateKey, publicKey }: Record<"privateKey" | "publicKey", KeyObject>): Check {
+function inOpenSsl(
+  hash: string | null,
+  { privateKey, publicKey }: Record<'privateKey' | 'publicKey', KeyObject>,
+): Check {
   const message = randomBytes(256);
   const signature = sign(hash, message, privateKey);
   return () => verify(hash, message, publicKey, signature);
@@ -24,7 +27,9 @@ export type SignatureCounts = Partial<Record<keyof typeof CHECKS, number>>;
 
 /** @returns a function that checks so many signatures, whose keys are imported already */
 export function signatureChecks(counts: SignatureCounts): () => void {
-  const checks = Object.entries(counts).flatMap(([kind, length]) => Array.from({ length }, CHECKS[kind as keyof typeof CHECKS]));
+  const checks = Object.entries(counts).flatMap(([kind, length]) =>
+    Array.from({ length }, CHECKS[kind as keyof typeof CHECKS]),
+  );
   return () => {
     if (!checks.every((check) => check())) throw new Error('a signature is not valid');
   };

@@ -18,8 +18,6 @@ const PARTS: Readonly<Record<string, Part>> = {
   'sdk-python': () => import('./sdk/python.js'),
   'sdk-rust': () => import('./sdk/rust.js'),
   'sdk-tls': () => import('./sdk/tls.js'),
-  // policy
-  // sdk
   policy: () => import('./policy.js'),
   fleet: () => import('./fleet.js'),
 };

@@ -1,5 +1,10 @@
 import { describe, expect, test } from 'vitest';
-import { CertificateMemory, parseAnchor, REMEMBERED_CERTIFICATES, REMEMBERED_LISTS } from '../../src/attestation/certificate-memory.js';
+import {
+  CertificateMemory,
+  parseAnchor,
+  REMEMBERED_CERTIFICATES,
+  REMEMBERED_LISTS,
+} from '../../src/attestation/certificate-memory.js';
 import { PKIX_OID } from '../../src/lib/x509/oids.js';
 import { verifyPath } from '../../src/lib/x509/path.js';
 import { certificate, crl, extension, testKey } from '../support/mini-ca.js';

@@ -24,9 +24,14 @@ const [ROOTS, OTHERS] = [developmentRoots(SEED), developmentRoots(new Uint8Array
 const ANSWERS = vendorAnswers(SEED, { now: NOW });
 const answer = (url: string, body: Uint8Array) => ({ url, status: 200, headers: {}, body });
 /** The first answer for a URL counts. */
-const sourcesWith = (answers: Parameters<typeof recordingJson>[0]) => recordedSources(recordingJson([...answers, ...ANSWERS]));
+const sourcesWith = (answers: Parameters<typeof recordingJson>[0]) =>
+  recordedSources(recordingJson([...answers, ...ANSWERS]));
 
-const pckRevoked = createDevelopmentCollateral(createDevelopmentTdxPki(SEED), { now: NOW }, { ...UP_TO_DATE, revoked: 'pck' });
+const pckRevoked = createDevelopmentCollateral(
+  createDevelopmentTdxPki(SEED),
+  { now: NOW },
+  { ...UP_TO_DATE, revoked: 'pck' },
+);
 const ark = { commonName: 'Development ARK-Genoa', key: seededKey(SEED, 'p384', 'snp-ark:Genoa') };
 const REVOKED = {
   tdx: answersOfCollateral(pckRevoked, { tee: 'tdx', fmspc: DEVELOPMENT_MACHINE.fmspc, ca: 'platform' }, 'http://pccs'),
@@ -35,7 +40,13 @@ const REVOKED = {
   nitro: null,
   'nitro-tpm': null,
 };
-const ROOT_OF = { tdx: 'tdx', 'gcp-tdx': 'gcpTpm', 'sev-snp': 'sevSnp', nitro: 'nitroEnclave', 'nitro-tpm': 'nitroTpm' } as const;
+const ROOT_OF = {
+  tdx: 'tdx',
+  'gcp-tdx': 'gcpTpm',
+  'sev-snp': 'sevSnp',
+  nitro: 'nitroEnclave',
+  'nitro-tpm': 'nitroTpm',
+} as const;
 const USUAL = { now: NOW, roots: ROOTS, sources: sourcesWith([]) };
 
 describe.each(Object.keys(REVOKED) as (keyof typeof REVOKED)[])('on %s', (platform) => {

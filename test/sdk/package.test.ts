@@ -62,12 +62,15 @@ describe('@dstack/sdk, packed and installed', () => {
     expect(await runAgainstAgent('snippet.cjs', program)).toBe(EXPECTED);
   });
 
-  it.each(['import.meta.resolve', 'require.resolve'])("gives Node the verifier with Node's cryptography: %s", async (resolve) => {
-    const program = `const require = process.getBuiltinModule('module').createRequire(process.cwd() + '/');
+  it.each(['import.meta.resolve', 'require.resolve'])(
+    "gives Node the verifier with Node's cryptography: %s",
+    async (resolve) => {
+      const program = `const require = process.getBuiltinModule('module').createRequire(process.cwd() + '/');
       process.stdout.write(${resolve}('@dstack/sdk/verify'))`;
-    const { stdout } = await run(process.execPath, ['--input-type=module', '-e', program], { cwd: folder });
-    expect(readFileSync(stdout.replace('file://', ''), 'utf8')).toContain('from "node:crypto"');
-  });
+      const { stdout } = await run(process.execPath, ['--input-type=module', '-e', program], { cwd: folder });
+      expect(readFileSync(stdout.replace('file://', ''), 'utf8')).toContain('from "node:crypto"');
+    },
+  );
 
   it('verifies evidence as the services do', async () => {
     writeFileSync(join(folder, 'quote.bin'), TDX_SAMPLE.quote);

@@ -99,6 +99,9 @@ const SLOW = [
   'native/vsock',
   'cli/verify/site',
   'cli/audit/verified-part',
+  'bench/sdk',
+  'bench/policy-and-fleet',
+  'bench/audit',
 ];
 
 const MACHINE = [

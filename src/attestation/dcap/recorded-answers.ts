@@ -15,7 +15,8 @@ export function recordedAnswers(text: string): CollateralGetter {
   const assembled = new BoundedMap<QuoteCollateral>({ capacity: 32, maxKeyLength: 64 });
   let chains: readonly HostChain[] | undefined;
   return {
-    getCollateral: async (request) => assembled.getOrCreate(collateralKey(request), () => collateralFrom(recorded, request)),
+    getCollateral: async (request) =>
+      assembled.getOrCreate(collateralKey(request), () => collateralFrom(recorded, request)),
     getPckChain: async (request) => chainOfHost((chains ??= recordedChains(recorded)), request),
   };
 }

@@ -44,7 +44,8 @@ export class VerifierCache {
     const key = collateralKey(request);
     const known = this.#entries.get(key);
     const { now } = options;
-    const isSame = known !== undefined && equalBytes(known.root, options.root) && sameCollateral(known.collateral, collateral);
+    const isSame =
+      known !== undefined && equalBytes(known.root, options.root) && sameCollateral(known.collateral, collateral);
     if (isSame && [known.checked.anchor, known.checked].every(({ windows }) => isWithinAll(windows, now)))
       return known.checked;
     // Copies, since the caller may change its bytes later.

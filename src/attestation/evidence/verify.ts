@@ -68,7 +68,14 @@ export async function verifyAttestation(
 
 export function snpOptionsOf(options: VerifyOptions): SnpOptions {
   const { now, roots, certificates = NO_CERTIFICATES, amdKdsUrl = DEFAULT_AMD_KDS_URL } = options;
-  return { ...options.sevSnp, now, roots: roots.sevSnp, certificates, kdsUrl: amdKdsUrl, memory: options.cache.certificates };
+  return {
+    ...options.sevSnp,
+    now,
+    roots: roots.sevSnp,
+    certificates,
+    kdsUrl: amdKdsUrl,
+    memory: options.cache.certificates,
+  };
 }
 
 /**

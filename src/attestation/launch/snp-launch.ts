@@ -15,7 +15,10 @@ const SNP_ACTIVE = 0x01;
 const DEBUG_SWAP = 0x20;
 
 /** By image hash and document, on which alone they depend. A document has a few thousand characters. */
-const launches = new BoundedMap<{ readonly digest: Uint8Array; readonly machine: SnpMachine }>({ capacity: 64, maxKeyLength: 16 * 1024 });
+const launches = new BoundedMap<{ readonly digest: Uint8Array; readonly machine: SnpMachine }>({
+  capacity: 64,
+  maxKeyLength: 16 * 1024,
+});
 
 /**
  * Checks that an SEV-SNP guest was launched from an OS image: computes the launch digest from the document in its VM

@@ -23,10 +23,7 @@ export interface SentEvidence {
  * @returns null when the certificate has no evidence
  * @throws VerificationError CERTIFICATE_…, EXTENSION_MALFORMED
  */
-export function evidenceInCertificate(
-  der: Uint8Array,
-  sender: string | null,
-): SentEvidence | null {
+export function evidenceInCertificate(der: Uint8Array, sender: string | null): SentEvidence | null {
   const certificate = parseCertificate(der);
   const evidence = readEvidence(certificate);
   return evidence === null ? null : { evidence, reportData: certificateReportData(certificate.spki), sender };

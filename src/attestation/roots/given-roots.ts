@@ -35,9 +35,9 @@ const VENDORS: Readonly<Record<Technology, string>> = {
 /** Combinations of anchors tried for one piece of evidence. */
 const MAX_CANDIDATES = 64;
 
-let vendors: TrustRoots | undefined;
+let decoded: TrustRoots | undefined;
 /** Shared, so never hand these to a caller of the library. */
-const ownRoots = (): TrustRoots => (vendors ??= vendorRoots());
+const ownRoots = (): TrustRoots => (decoded ??= vendorRoots());
 
 /** A trust anchor the evidence needs. */
 export interface NeededAnchor {

@@ -22,11 +22,16 @@ const MAX_CERTIFICATE_LENGTH = 16 * 1024;
  * intermediate and leaf in PEM or DER, or one kernel certificate table.
  * @throws VerificationError SNP_CERTIFICATES_MALFORMED
  */
-export function carriedCertificates(chain: readonly Uint8Array[], endorsement: Endorsement, memory?: CertificateMemory): CarriedCertificates {
+export function carriedCertificates(
+  chain: readonly Uint8Array[],
+  endorsement: Endorsement,
+  memory?: CertificateMemory,
+): CarriedCertificates {
   const [first, second] = chain;
   if (first === undefined) return { intermediate: null, leaf: null };
   if (chain.length > 2) throw malformedCertificates(`${chain.length} of them, at most 2`);
-  if (second !== undefined) return { intermediate: readCertificate(first, memory), leaf: readCertificate(second, memory) };
+  if (second !== undefined)
+    return { intermediate: readCertificate(first, memory), leaf: readCertificate(second, memory) };
   const table = parseCertificateTable(first);
   const entry = (guid: string): Certificate | null => {
     const bytes = table.get(guid);

@@ -63,7 +63,9 @@ export class KeyService {
       );
     const { fmc, bootLoader, tee, snp, microcode } = tcbOf(product, reportedTcb);
     const levels = `${fmc === null ? '' : `fmcSPL=${fmc}&`}blSPL=${bootLoader}&teeSPL=${tee}&snpSPL=${snp}&ucodeSPL=${microcode}`;
-    return this.#fetch(`${this.#base}/${product}/${hex(chip)}?${levels}`, 'amd-vcek', (body) => readCertificate(body, this.#memory));
+    return this.#fetch(`${this.#base}/${product}/${hex(chip)}?${levels}`, 'amd-vcek', (body) =>
+      readCertificate(body, this.#memory),
+    );
   }
 
   /** The revocation list of a product line, not yet trusted; null when it is unavailable or unreadable. */

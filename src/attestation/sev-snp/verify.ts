@@ -48,7 +48,15 @@ const SIGNING_KEYS: Readonly<Record<number, Endorsement>> = { 0: 'vcek', 1: 'vle
 export async function verifySnpReport(
   report: SnpReport,
   chain: readonly Uint8Array[],
-  { now, roots, certificates, kdsUrl, files = NO_AMD_FILES, requirements = null, memory = new CertificateMemory() }: SnpOptions,
+  {
+    now,
+    roots,
+    certificates,
+    kdsUrl,
+    files = NO_AMD_FILES,
+    requirements = null,
+    memory = new CertificateMemory(),
+  }: SnpOptions,
 ): Promise<SnpVerdict> {
   const endorsement = endorsementOf(report);
   checkGuestPolicy(report);

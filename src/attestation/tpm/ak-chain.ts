@@ -103,7 +103,10 @@ interface ChainContext {
   readonly memory: CertificateMemory;
 }
 
-async function checkChain(leaf: Certificate, { now, anchor, published, memory }: ChainContext): Promise<readonly TimeWindow[]> {
+async function checkChain(
+  leaf: Certificate,
+  { now, anchor, published, memory }: ChainContext,
+): Promise<readonly TimeWindow[]> {
   const intermediates = await issuersOf(leaf, anchor, published);
   if (!equalBytes((intermediates.at(-1) ?? leaf).issuerRaw, anchor.subjectRaw)) throw notUnderRoot();
   const lists: RevocationList[] = [];

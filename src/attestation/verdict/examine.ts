@@ -139,7 +139,12 @@ function examineDocument(bytes: Uint8Array): Examination {
     anchors: [{ technology, certificates: () => [document.certificate, ...document.cabundle] }],
     verify: async ({ now, roots, cache }) => ({
       claims: documentClaims(
-        verifyNsmDocument(bytes, { nowMs: now * 1000, root: nitroRoot(roots, platform), platform, memory: cache.certificates }),
+        verifyNsmDocument(bytes, {
+          nowMs: now * 1000,
+          root: nitroRoot(roots, platform),
+          platform,
+          memory: cache.certificates,
+        }),
       ),
       reportData: document.userData,
       ...BARE,
@@ -150,9 +155,7 @@ function examineDocument(bytes: Uint8Array): Examination {
   };
 }
 
-function examineAttestation(
-  attestation: Attestation,
-): Examination {
+function examineAttestation(attestation: Attestation): Examination {
   return {
     anchors: anchorsOf(attestation.platform),
     verify: async (options) => {

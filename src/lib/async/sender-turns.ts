@@ -15,7 +15,10 @@ interface TurnOptions {
  * sender delays nobody else. A single piece runs at once.
  * @param rest the pause after each piece, as a multiple of the time it took; 0 for one turn of the event loop
  */
-export function senderTurns(rest: number, { ordinaryMs = 0, now = () => performance.now() }: TurnOptions = {}): Schedule {
+export function senderTurns(
+  rest: number,
+  { ordinaryMs = 0, now = () => performance.now() }: TurnOptions = {},
+): Schedule {
   const lanes = new FairLanes<() => void>();
   let working = false;
   const next = (): void => {

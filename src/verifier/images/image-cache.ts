@@ -120,9 +120,11 @@ export class ImageCache implements ImageSource {
   /** True when the directory has a folder for the image. @throws as `hasChecksumFile` */
   async hasFolder(osImageHash: string): Promise<boolean> {
     const folder = join(this.#options.directory, 'images', osImageHash);
-    const statOf = (path: string): Promise<Stats | null> =>
-      stat(path).catch((error: unknown) => (isDiskFailure(error, NO_FOLDER) ? Promise.reject(error) : null));
-    return (await this.#onDisk(osImageHash, folder, statOf)) !== null;
+    const statOf = (path: string): Promise<Stats | undefined> =>
+      stat(path, { throwIfNoEntry: false }).catch((error: unknown) =>
+        isDiskFailure(error, NO_FOLDER) ? Promise.reject(error) : undefined,
+      );
+    return (await this.#onDisk(osImageHash, folder, statOf)) !== undefined;
   }
 
   /** Ends what is being measured. */

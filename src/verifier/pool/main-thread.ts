@@ -66,8 +66,7 @@ export class MainThread {
   async #collateral(request: CollateralRequest, second: number, genuine?: () => void): Promise<QuoteCollateral> {
     const key = collateralKey(request);
     const held = this.#held.get(key);
-    if (held !== undefined && isCurrent(held, second))
-      return held.collateral;
+    if (held !== undefined && isCurrent(held, second)) return held.collateral;
     const wanted = { of: 'collateral', request, held: held?.edition ?? null } as const;
     let response = await this.#ask({ ...wanted, genuine: genuine === undefined });
     if (response.of === 'unfetched') {

@@ -27,7 +27,7 @@ it('a compose file of the largest size, with millions of escapes, reaches the SD
   expect(readEvidence(Buffer.from(saved)).log?.eventLog).toContain('compose-hash');
 }, 180_000);
 
-it.each(['python/dstack/_connection.py', 'rust/src/connection.rs', 'typescript/src/agent-connection.ts'])(
+it.each(['python/dstack/_connection.py', 'rust/src/connection.rs', 'typescript/src/agent-request.ts'])(
   'the SDK in %s takes the largest answer of an agent',
   (path) => {
     const source = readFileSync(new URL(`../../../sdk/${path}`, import.meta.url), 'utf8');

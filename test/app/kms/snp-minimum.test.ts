@@ -142,7 +142,7 @@ it("AMD's roots are trusted by default, and naming one needs no insecure flag", 
   expect(rootsOf({})).toEqual(vendorRoots().sevSnp);
   expect(rootsOf({ sev_snp_milan: fileOf(amdRoot('Milan')) })).toEqual({
     ...NO_SNP_ROOTS,
-    Milan: Buffer.from(amdRoot('Milan')),
+    Milan: amdRoot('Milan'),
   });
   expect(warnings).toEqual([]);
   expect(() => rootsOf({ sev_snp_milan: fileOf(developmentSnpRoot(SEED, 'Milan')) })).toThrow('insecure_allow');

@@ -1,7 +1,7 @@
 // Parts of a verdict that depend on each other: a sound one must not make up for another.
-import { describe, expect, it } from 'vitest';
+import { describe, expect, it, vi } from 'vitest';
 import { knownImages, NO_KNOWN_IMAGES } from '../../../src/attestation/appraisal/known-images.js';
-import { createAttestationVerifier } from '../../../src/attestation/evidence/attestation-verifier.js';
+import * as verification from '../../../src/attestation/evidence/verify.js';
 import { VerifierCache } from '../../../src/attestation/evidence/verifier-cache.js';
 import { NO_SOURCES } from '../../../src/attestation/sources.js';
 import { checkOf } from '../../../src/attestation/verdict/check.js';
@@ -10,7 +10,7 @@ import { CollateralError } from '../../../src/lib/errors/collateral-error.js';
 import { certificatePem } from '../../../src/lib/x509/pem.js';
 import { developmentRoots } from '../../../src/simulator/roots.js';
 import * as gpu from '../../support/attestation/gpu-machine.js';
-import { clock, IMAGE, launchMeasurements, machineOf, SEED } from '../../support/development-kms.js';
+import { IMAGE, launchMeasurements, machineOf, SEED } from '../../support/development-kms.js';
 import { APP, attestationOf, machineOn } from '../../support/verifier/machines.js';
 import { raCertificate } from '../../support/verifier/ra-certificate.js';
 import { rowOf, TRUST, verdictOn } from '../../support/verifier/verdicts.js';
@@ -24,8 +24,7 @@ const BORROWED = (await raCertificate({ ...MACHINE, attest: async () => RECORDED
 const OTHER = '00'.repeat(32);
 const images = knownImages({ [hex(IMAGE)]: [launchMeasurements(IMAGE)] });
 const roots = developmentRoots(SEED);
-const verifier = createAttestationVerifier({ ...TRUST.sources, roots, clock });
-const engine = { roots, cache: new VerifierCache(), verifier };
+const engine = { roots, cache: new VerifierCache() };
 const codeOf = async (...given: Parameters<typeof verdictOn>) => (await verdictOn(...given)).refusal?.code;
 
 describe("the server's key", () => {
@@ -59,21 +58,18 @@ describe("the server's key", () => {
     ['OutOfDate', 'same-machine'],
   ])('attested under old firmware, on a machine that is %s, gives %s', async (now, value) => {
     const statuses = [now, 'OutOfDate'];
-    const verify: typeof verifier.verify = async (evidence) => ({
-      ...(await verifier.verify(evidence)),
+    const verify = verification.verifyAttestation;
+    vi.spyOn(verification, 'verifyAttestation').mockImplementation(async (...given) => ({
+      ...(await verify(...given)),
       tcbStatus: String(statuses.shift()),
-    });
+    }));
     const tcb = { acceptedTcbStatuses: ['UpToDate', 'OutOfDate'] };
-    const { checks } = await verdictOn(ANSWER, {
-      serverCertificate: OWN,
-      tcb,
-      engine: { ...engine, verifier: { verify } },
-    });
+    const { checks } = await verdictOn(ANSWER, { serverCertificate: OWN, tcb });
     expect(checkOf(checks, 'connection').value).toBe(value);
   });
 });
 
-it("a service trusts its own roots, and applies SEV-SNP's minimum to what its threads verify", async () => {
+it("a service trusts its own roots, and applies SEV-SNP's minimum", async () => {
   const { machine } = machineOn('sev-snp');
   expect(await codeOf(QUOTE, { engine, roots: [] })).toBeUndefined();
   expect(await codeOf(machine, { engine })).toBeUndefined();

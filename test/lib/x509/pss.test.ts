@@ -17,7 +17,7 @@ const unsupported = expect.objectContaining({ code: 'SIGNATURE_ALGORITHM_UNSUPPO
 describe('RSASSA-PSS with SHA-384', () => {
   it('verifies a chain', () => {
     expect(isSignedBy(asvk, publicKeyOf(ark, 'ec-or-rsa'))).toBe(true);
-    expect(snpRoot(ark.raw).raw).toBe(ark.raw);
+    expect([...snpRoot(ark.raw).raw]).toEqual([...ark.raw]);
     expect(isSignedBy(ark, publicKeyOf(asvk, 'ec-or-rsa'))).toBe(false);
   });
 

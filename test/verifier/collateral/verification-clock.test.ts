@@ -38,7 +38,7 @@ it('has a guarded verifier judge the same evidence again at the later date', asy
     time.advance(1001);
     throw error;
   });
-  const given = [{} as never, Uint8Array.of(1)] as const;
+  const given = [{} as never] as const;
   await expect(time.guarding({ verify }).verify(...given)).rejects.toThrow('refused at 1001');
   expect(verify.mock.calls).toEqual([given, given]);
 });

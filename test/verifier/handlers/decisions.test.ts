@@ -1,9 +1,8 @@
-// The decisions of both routes, without a listener or threads. test/app/verifier/ has the running service.
+// The decisions of both routes, without a listener. test/app/verifier/ has the running service.
 import { create, type MessageInitShape } from '@bufbuild/protobuf';
 import { describe, expect, it, vi } from 'vitest';
 import { VerifyRequestSchema } from '../../../gen/dstack/verifier/v1/verifier_pb.js';
 import { knownImages, NO_KNOWN_IMAGES } from '../../../src/attestation/appraisal/known-images.js';
-import { createAttestationVerifier } from '../../../src/attestation/evidence/attestation-verifier.js';
 import { VerifierCache } from '../../../src/attestation/evidence/verifier-cache.js';
 import { parseTdxImage } from '../../../src/attestation/launch/tdx-document.js';
 import { hex } from '../../../src/lib/encoding/hex.js';
@@ -26,8 +25,6 @@ import { TRUST, WITHOUT_AMD_LISTS } from '../../support/verifier/verdicts.js';
 import { oneCheck } from '../../support/verifier/one-check.js';
 
 const roots = developmentRoots(SEED);
-const verifierWith = (sources: typeof TRUST.sources) => createAttestationVerifier({ ...sources, roots, clock });
-const verifier = verifierWith(TRUST.sources);
 const FILES = {
   ...parseTdxImage(vector('images/image/measurement.tdx.cbor')),
   version: '0.5.9',
@@ -50,7 +47,6 @@ function judgeWith(images: Partial<NamedImages> = {}, references = NO_KNOWN_IMAG
     gpuRoots: [],
     sources: TRUST.sources,
     cache: new VerifierCache(),
-    verifier,
     sevSnpTcbRequirements: undefined,
     references,
     images: {
@@ -203,7 +199,7 @@ describe('POST /verify', () => {
   });
 
   it("waits for AMD's revocation list only for real hardware that is otherwise accepted", async () => {
-    const judge = { ...judgeWith(), sources: WITHOUT_AMD_LISTS, verifier: verifierWith(WITHOUT_AMD_LISTS) };
+    const judge = { ...judgeWith(), sources: WITHOUT_AMD_LISTS };
     expect((await post({ attestation: SNP }, judge)).json).toMatchObject({ details: { revocation_checked: false } });
     const judged = await inspectFor('sender', Buffer.from(SNP), judge);
     const after = (change: object) => demandingRevocationList({ ...judged, simulated: false, ...change });
@@ -239,14 +235,6 @@ describe('Verify', () => {
     expect(() => demandsOf(request({ expectFile, gpus: 1 }))).toThrow('number of GPUs');
     expect(demandsOf(request({ serverCertificate: '3000' })).serverCertificate).toHaveLength(2);
     expect(() => demandsOf(request({ serverCertificate: '?' }))).toThrow('neither PEM');
-  });
-
-  it('verifies a quote alone itself, and gives an attestation to its threads in the name of the sender', async () => {
-    const verify = vi.fn(verifier.verify);
-    const { platform } = await TDX.machine.attest(new Uint8Array(64));
-    for (const evidence of [platform.kind === 'tdx' ? hex(platform.quote) : '', LITE])
-      expect((await verdictOn(evidence, {}, { ...judgeWith(), verifier: { verify } })).accepted).toBe(true);
-    expect(verify.mock.calls.map(([sent]) => sent)).toMatchObject([{ sender: 'sender' }]);
   });
 
   it('downloads an image for its type only if it is neither listed nor at hand', async () => {

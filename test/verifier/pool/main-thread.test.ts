@@ -7,7 +7,8 @@ it('keeps a genuine list for less than a second of either clock, and no other at
   const monotonic = vi.spyOn(performance, 'now').mockReturnValue(0);
   let edition = 0;
   const postMessage = (message: FromThread): void => {
-    if (message.kind === 'question') main.receive(message.question, { of: 'published', body: Uint8Array.of(++edition) });
+    if (message.kind === 'question')
+      main.receive(message.question, { of: 'published', body: Uint8Array.of(++edition) });
   };
   const main = new MainThread({ postMessage } as MessagePort);
   const listAt = async (now: number, isGenuine = true) => {

@@ -133,11 +133,11 @@ describe('evidence as others sent it', () => {
         return known.fetch(url, kind);
       },
     };
-    const verifier = createThreadedVerifier({ ...parts, collateral: evidenceCollateral(), certificates }, LIMITS);
-    started.push(verifier);
-    await expect(verifier.verify(sentOf('gcp-tdx.bin'))).resolves.toMatchObject({ variant: 'dstack-gcp-tdx' });
-    expect([...senders]).toEqual(['peer']);
-    await verifier.verify(attestationOf('gcp-tdx.bin'));
+    for (const evidence of [sentOf('gcp-tdx.bin'), attestationOf('gcp-tdx.bin')]) {
+      const verifier = createThreadedVerifier({ ...parts, collateral: evidenceCollateral(), certificates }, LIMITS);
+      started.push(verifier);
+      await expect(verifier.verify(evidence)).resolves.toMatchObject({ variant: 'dstack-gcp-tdx' });
+    }
     expect([...senders]).toEqual(['peer', null]);
   });
 

@@ -15,7 +15,7 @@ describe('RSASSA-PSS with SHA-384', () => {
   it("verifies certificates of AMD's", () => {
     expect(isSignedBy(asvk, publicKeyOf(ark, 'ec-or-rsa'))).toBe(true);
     expect(isPssSha384(asvk.signatureAlgorithmRaw)).toBe(true);
-    expect(snpRoot(ark.raw).raw).toBe(ark.raw);
+    expect([...snpRoot(ark.raw).raw]).toEqual([...ark.raw]);
     expect(isSignedBy(ark, publicKeyOf(asvk, 'ec-or-rsa'))).toBe(false);
   });
 });
