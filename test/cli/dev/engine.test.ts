@@ -22,7 +22,10 @@ async function aborted(script: string): Promise<{ lines: string[]; ended: Promis
 
 it('an aborted command may clean up, and gets no signal after its end', async () => {
   const { lines, ended } = await aborted(`trap 'echo clean; exit' TERM; echo started; while :; do sleep 0.1; done`);
-  expect([await ended, lines.includes('clean'), vi.getTimerCount()]).toEqual(['stopped', true, 0]);
+  expect([await ended, lines.includes('clean')]).toEqual(['stopped', true]);
+  const kill = vi.spyOn(process, 'kill');
+  vi.advanceTimersByTime(5_000);
+  expect(kill).not.toHaveBeenCalled();
 });
 
 it.each([

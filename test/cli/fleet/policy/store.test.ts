@@ -4,11 +4,10 @@ import { join } from 'node:path';
 import { expect, it, onTestFinished, vi } from 'vitest';
 import type { Edit } from '../../../../src/cli/fleet/policy/change.js';
 import { storePolicy } from '../../../../src/cli/fleet/policy/store.js';
+import * as demand from '../../../../src/cli/fleet/state/demand.js';
 import type { FleetFile } from '../../../../src/cli/shared/fleet-file/fleet-file.js';
 import { POLICY_FORMAT } from '../../../../src/kms/policy/file/policy-format.js';
 import { scratch } from '../../../support/native/addon.js';
-
-vi.mock('../../../../src/cli/fleet/state/demand.js', () => ({ demandPolicyInForce: async () => ({}) }));
 
 function enclave(app: number, image: number): Edit {
   const [appId, composeHash] = [String(app).padStart(40, '0'), String(image).padStart(64, '0')];
@@ -17,6 +16,7 @@ function enclave(app: number, image: number): Edit {
 }
 
 async function start() {
+  vi.spyOn(demand, 'demandPolicyInForce').mockResolvedValue({} as never);
   const directory = await scratch();
   const path = join(directory, 'policy.json');
   writeFileSync(path, '{}\n');
