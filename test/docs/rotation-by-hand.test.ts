@@ -57,6 +57,7 @@ it('whoever follows the page rotates the root in a policy file, on a chain and a
         '--collateral machine/collateral.json --root machine/tdx-root.pem --known-measurements machine/images.json',
       ),
       'dstack chain register --config kms-a.toml': `dstack chain register --config ${config}`,
+      'dstack chain check --config kms-a.toml': `dstack chain check --config ${config}`,
       'dstack chain revoke --config kms-a.toml': `dstack chain revoke --config ${config}`,
       'sh send.sh': send,
       '--ledger': '--unlocked',

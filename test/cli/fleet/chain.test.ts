@@ -103,11 +103,11 @@ it('closes the old epoch with the files that the manual names', async () => {
   const oldKey = () => operator.key(operator.portOf('a'), { root_epoch: 0 });
   const file = (role = ''): string => join(practice.directory, `close${role}.json`);
   expect(await oldKey()).toMatch(/^[0-9a-f]{64}$/);
-  expect((await chain('check')).stdout).toMatch(new RegExp(`allows .*${image} in root epoch 0, 1$`, 'm'));
+  expect(String((await chain('check')).stdout)).toMatch(new RegExp(`allows .*${image} in root epoch 0, 1$`, 'm'));
   const { status, stderr } = await chain('revoke', '--root-epoch', '0', '--os-image', image, '--safe', file());
   expect(status, stderr).toBe(0);
   for (const role of ['-schedule', '-execute']) await governance.importFile(file(role));
-  expect((await chain('check')).stdout).toMatch(new RegExp(`allows .*${image} in root epoch 1$`, 'm'));
+  expect(String((await chain('check')).stdout)).toMatch(new RegExp(`allows .*${image} in root epoch 1$`, 'm'));
   await expect.poll(oldKey, { timeout: 30_000, interval: 500 }).not.toMatch(/^[0-9a-f]{64}$/);
   expect(await operator.key(operator.portOf('a'))).toMatch(/^[0-9a-f]{64}$/);
 });
