@@ -11,7 +11,7 @@ it('the part audit has the rows of fetching and exporting a log, with their boun
     'audit verify --admin, ten times the records': 10,
     'first fleet backup, ten times the records': 10,
   });
-  expect(stdout).toMatch(/^audit verify --admin, connections +1\.00 /m);
+  expect(stdout).toMatch(/^audit verify --admin, connections +9\.00 /m);
   expect(stdout).toMatch(/^first fleet backup : audit verify of a folder +\d/m);
   expect(stdout).toMatch(/^audit export --since of a folder : without it +\d/m);
 }, 180_000);

@@ -125,14 +125,19 @@ it('a member named __proto__ counts for the hash', () => {
   );
 });
 
-it('the library sees only a few entries, however many there are and however many are added', () => {
+it('the library sees only a few entries, however many there are and however many are added', async () => {
   const ids = Array.from({ length: 1_100 }, (_, number) => String(number).padStart(40, 'a'));
   const policyOf = (some: readonly string[], rest = {}): string =>
     JSON.stringify({ ...rest, apps: Object.fromEntries(some.map((id) => [id, { rootEpoch: 0 }])) }, null, 2);
-  const policy = new PolicyDocument(policyOf(ids.slice(0, 1_000)));
-  for (const id of ids.slice(1_000)) policy.set(['apps', id, 'rootEpoch'], 0);
-  policy.set(['revision'], 1);
+  const changes = [
+    ...ids.slice(1_000).map((id) => ({ path: ['apps', id], value: { rootEpoch: 0 } })),
+    { path: ['revision'], value: 1 },
+  ];
+  const expected = policyOf(ids, { revision: 1 });
+  // Another file may have loaded the module with the real library.
+  const { editedText } = await import(String('../../src/cli/policy/edited-text.ts?mocked'));
   vi.mocked(modify).mockClear();
-  expect(policy.text).toBe(policyOf(ids, { revision: 1 }));
+  expect(editedText(policyOf(ids.slice(0, 1_000)), changes, JSON.parse(expected))).toBe(expected);
+  expect(modify).toHaveBeenCalled();
   expect(Math.max(...vi.mocked(modify).mock.calls.map(([text]) => text.length))).toBeLessThan(2_000);
 });

@@ -4,7 +4,7 @@ import { allowChecksWithoutBinding } from '../../lib/crypto/secp256k1-choice.js'
 import type { AdminCall } from '../shared/admin/admin-client.js';
 import { copyLogs, inCopy } from './copy-logs.js';
 import { LogEvents } from './log-events.js';
-import { fetchList, missingEnd, type RemoteLogs } from './remote-logs.js';
+import { assertOneKms, fetchList, missingEnd, type RemoteLogs } from './remote-logs.js';
 import { beginsBy, summarizeVerified, type VerifiedPart, verifiedPart, verifyRest } from './verified-part.js';
 
 const EXPORTS = new Set<unknown>(['GetKmsKey', 'CreateBackup']);
@@ -28,6 +28,7 @@ export async function saveLogs(
 ): Promise<{ logs: SavedLog[]; problems: string[]; notes: string[] } | null> {
   const remote = await fetchList(call, true);
   if (remote.logs.length + remote.problems.length === 0) return null;
+  await assertOneKms(call);
   await allowChecksWithoutBinding();
   const moves: string[] = [];
   return inCopy(folder, async () => {

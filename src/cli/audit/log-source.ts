@@ -61,8 +61,7 @@ export async function onSource<T>(
   if (path === '-') throw new CommandError('USAGE', 'with --admin, the argument is a folder for the copy');
   const call = createAdminCall({ config: null, address: admin, rootCa: rootCa ?? null, warn });
   const first = await logsOf(call, reader.command !== 'tail');
-  // A verdict names its log, but the releases of one replica behind a balancer would pass for those of all.
-  if (reader.command !== 'verify') await assertOneKms(call);
+  await assertOneKms(call);
   const use = async (folder: string): Promise<T> => {
     const copy = async (remote: RemoteLogs): Promise<Fetched> => {
       const found = await inCopy(folder, () => copyLogs(call, folder, remote, (note) => warn(`warning: ${note}`)));

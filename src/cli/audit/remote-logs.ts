@@ -31,7 +31,8 @@ export async function fetchList(call: AdminCall, sign: boolean): Promise<RemoteL
 }
 
 /**
- * Asks again on new connections, since `call` refuses an answer of another KMS. The calls overlap, so only one of them
+ * Behind a balancer, the log of one replica would pass for those of all. So this asks again on new connections,
+ * since `call` refuses an answer of another KMS. The calls overlap, so only one of them
  * gets the kept connection.
  * @throws OtherReplica, CommandError
  */

@@ -52,22 +52,19 @@ describe.each([
     const places = backends();
     const round = () => tcpBalancer((n) => places[(first + n) % 3]);
     const [copy, direct] = [newFolder(), await tcpBalancer(() => places[0])];
-    const [forExport, forTail] = [await round(), await round()];
-    expect(await printed((io) => exportAudit(copy, { admin: forExport }, io))).toEqual(SEVERAL);
-    const tail = { lines: '5', follow: false, json: false, admin: forTail };
-    expect(await printed((io) => tailAudit(undefined, tail, io))).toEqual(SEVERAL);
+    expect(await verify(copy, await round())).toEqual(SEVERAL);
     expect(namesIn(copy)).toEqual([]);
 
     const whole = { status: 0, err: '' };
     expect(await verify(copy, direct)).toMatchObject(whole);
     const saved = [namesIn(copy), linesOf(copy)];
-    // One connection reaches one replica, so only the copy of another one shows the balancer.
-    const isOwn = first === 0;
-    expect(await verify(copy, await round())).toMatchObject(isOwn ? whole : SEVERAL);
+    expect(await verify(copy, await round())).toEqual(SEVERAL);
+    const [forExport, forTail] = [await round(), await round()];
+    expect(await printed((io) => exportAudit(copy, { admin: forExport }, io))).toEqual(SEVERAL);
+    const tail = { lines: '5', follow: false, json: false, admin: forTail };
+    expect(await printed((io) => tailAudit(undefined, tail, io))).toEqual(SEVERAL);
+    await expect(saveLogs(callAt(await round()), copy, [root])).rejects.toBeInstanceOf(OtherReplica);
     expect([namesIn(copy), linesOf(copy)]).toEqual(saved);
-    const failure = await saveLogs(callAt(await round()), copy, [root]).catch((error: unknown) => error);
-    expect(failure instanceof OtherReplica).toBe(!isOwn);
-    expect(linesOf(copy)).toEqual(saved[1]);
     expect(await verify(copy, direct)).toMatchObject(whole);
   });
 

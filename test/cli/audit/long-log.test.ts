@@ -54,13 +54,13 @@ afterAll(async () => {
   await stopAll();
 });
 
-it('verify and a backup fetch a log over one connection, and not in hex', async () => {
+it('verify and a backup fetch a log over one connection, beside eight that look for a balancer, and not in hex', async () => {
   const verified = await relay.during(() => printed((io) => verifyAudit(undefined, { ...VERIFY, ...place }, io)));
   const call = createAdminCall({ config: null, address: place.admin, rootCa: place.rootCa });
   const saved = await relay.during(async () => ({ ...(await saveLogs(call, kms.path('copy'), [root])) }));
   expect([verified, saved]).toMatchObject([
-    { status: 0, connections: 1 },
-    { problems: [], connections: 1 },
+    { status: 0, connections: 9 },
+    { problems: [], connections: 9 },
   ]);
   expect(Math.max(verified.bytes, saved.bytes)).toBeLessThan(1.05 * logBytes());
 });
