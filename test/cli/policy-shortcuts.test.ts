@@ -135,9 +135,9 @@ it('the library sees only a few entries, however many there are and however many
   ];
   const expected = policyOf(ids, { revision: 1 });
   // Another file may have loaded the module with the real library.
-  const { editedText } = await import(String('../../src/cli/policy/edited-text.ts?mocked'));
+  const mocked = await import(String('../../src/cli/policy/edited-text.ts?mocked'));
   vi.mocked(modify).mockClear();
-  expect(editedText(policyOf(ids.slice(0, 1_000)), changes, JSON.parse(expected))).toBe(expected);
+  expect(mocked.editedText(policyOf(ids.slice(0, 1_000)), changes, JSON.parse(expected))).toBe(expected);
   expect(modify).toHaveBeenCalled();
   expect(Math.max(...vi.mocked(modify).mock.calls.map(([text]) => text.length))).toBeLessThan(2_000);
 });
