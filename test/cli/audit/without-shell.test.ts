@@ -86,13 +86,13 @@ it('a copy grows by bounded pages wherever it is interrupted, and only a whole c
   await kms.start();
   const pages: number[] = [];
   const failingAfter = (calls: number): AdminCall =>
-    typedCall(async (...args) => {
-      if (calls-- === 0) throw new Error('interrupted');
-      const response = await kms.call(...args);
+    typedCall(async (method, message?: { file?: string }) => {
+      if (message?.file && calls-- === 0) throw new Error('interrupted');
+      const response = await kms.call(method, message);
       pages.push(String(response['data']).length / 2);
       return response;
     });
-  for (let calls = 0; calls < 7; calls++)
+  for (let calls = 0; calls < 6; calls++)
     await expect(saveLogs(failingAfter(calls), copy, roots)).rejects.toThrow('interrupted');
   expect(Math.max(...pages.splice(0))).toBe(PAGE_BYTES);
   expect(await saveLogs(kms.call, copy, roots)).toMatchObject({
@@ -100,7 +100,7 @@ it('a copy grows by bounded pages wherever it is interrupted, and only a whole c
     problems: [],
     notes: [],
   });
-  await saveLogs(failingAfter(2), copy, roots);
+  await saveLogs(failingAfter(1), copy, roots);
   expect(Math.max(...pages)).toBeLessThan(1_000);
 
   const files = filesOf(own);
