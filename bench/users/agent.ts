@@ -16,6 +16,8 @@ import { signatureChecks } from './signatures.js';
 
 const HALF = 0.5;
 const MIN_CROWD_RATE = 0.8;
+/** The bodies of 32 would exceed what a listener buffers for one peer. */
+const BULK_CALLERS = 16;
 const agent = new Agent(KEEP_ALIVE);
 
 /** Methods of Tappd begin with its name. */
@@ -69,7 +71,7 @@ export async function bench(inputs: Bench): Promise<void> {
   };
   const bulk = (kib: number): Row<AgentService> => {
     const request = { algorithm: 'secp256k1', data: bytes(kib * 1024) };
-    return row(`Sign, ${kib} KiB`, 32_000 / kib, () => request, '"signature"');
+    return { ...row(`Sign, ${kib} KiB`, 32_000 / kib, () => request, '"signature"'), callers: BULK_CALLERS };
   };
   const rounds = await besidePeer(inputs, [
     row('GetKey, a known name', 3000, () => known, '"key"'),

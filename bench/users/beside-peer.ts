@@ -21,6 +21,8 @@ export interface Row<Service> {
   readonly atMost: number | null;
   /** In each round. */
   readonly calls: number;
+  /** The usual load unless given. */
+  readonly callers?: number;
   /** Does the client's own work beforehand, such as making evidence. */
   readonly prepare: () => Call<Service> | Promise<Call<Service>>;
   /** Checks the signatures that one call cannot do without. */
@@ -52,7 +54,7 @@ export async function besidePeer<Service extends { readonly pid: number }>(
 
 function sidesOf<Service extends { readonly pid: number }>(
   bench: Bench,
-  { name, services: { ours, theirs }, calls, prepare, signatures }: Row<Service>,
+  { name, services: { ours, theirs }, calls, callers = CALLERS[0], prepare, signatures }: Row<Service>,
 ): (readonly [string, () => Promise<number>])[] {
   const count = scaled(bench, calls);
   /** The calls that one side has had in this round, and the other has not. */
@@ -65,7 +67,7 @@ function sidesOf<Service extends { readonly pid: number }>(
     const keepCalling = async (_: unknown, caller: number): Promise<void> => {
       for (const call of next) await call(service, caller);
     };
-    return (await cpuDuring([service.pid], () => Promise.all(Array.from({ length: CALLERS[0] }, keepCalling)))) / count;
+    return (await cpuDuring([service.pid], () => Promise.all(Array.from({ length: callers }, keepCalling)))) / count;
   };
   return [
     ...(signatures === undefined
