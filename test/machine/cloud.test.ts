@@ -207,7 +207,7 @@ async function rotate(): Promise<void> {
     await run('mkdir -p ~/published && cp -r issuer/tokens.example.com/. ~/published');
     // A leak has revoked the enclave.
     if (invariants.stolen === null)
-      await fleet('rotate --activate', /signer would go on with the keys of the earlier root/);
+      await fleet('rotate --activate', /signer would go on with the keys of the earlier root.*Build it again/);
     return fleet('rotate --activate --without signer', undefined, 'apply --without signer');
   });
   expect((await operator.people.once('dstack fleet status')).text).toContain('web has got no keys of the current root');

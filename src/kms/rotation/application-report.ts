@@ -189,7 +189,7 @@ function leftBehind({ history, gateway, candidates, stays }: Applications, roots
   if (ids.length === 0) return NOTHING;
   const remedy = ids.some((id) => (history.apps.get(id)?.newestRoot ?? 0) < roots.firstSafeEpoch())
     ? 'Copy their data out while they run. Then deploy them with the new pin on a fresh disk, the gateway first'
-    : 'Let them stay on that root, or move them, before they restart';
+    : 'Move them before they restart, or let them stay on that root unless the policy is a contract';
   const text = `These last got their keys under an earlier root, on which they do not stay: ${appList(ids, gateway)}. With its pin they do not boot again. ${remedy}.`;
   return { problems: [], notes: [text] };
 }

@@ -119,7 +119,7 @@ it.each<[string, Situation, RegExp, RegExp]>([
     /old/,
     /do not restart it/,
   ],
-  ['a forgotten stay', { ...FILE, active: true }, /^$/, /do not stay: old, new\..*Let them stay/],
+  ['a forgotten stay', { ...FILE, active: true }, /^$/, /do not stay: old, new\..*let them stay/],
   ['the same after a leak', { ...FILE, active: true, leak: true }, /^$/, /do not stay: old, new\..*fresh disk/],
   [
     'a late stay without the gateway',
