@@ -12,7 +12,7 @@ object, also for a failure. The exit status is 0 for yes or done, 1 for no or re
 and 3 if a service gives no answer, so that it is worth trying again.
 
 If standard error is a terminal, work that has been silent for a second shows one line with its progress there. The command erases that
-line before it prints anything else, so only an interruption leaves it on the screen. A file or a pipe never gets it, and \`TERM=dumb\` turns it off.
+line before it prints anything else, but an interruption, or the program that reads a long export, can leave parts of it on the screen. A file or a pipe never gets it, and \`TERM=dumb\` turns it off.
 
 [Is it my application?](../guides/verifying-an-application.md) shows \`dstack verify\` at work.
 `;

@@ -79,7 +79,7 @@ function exportCommand(): Command {
     .option('--app-id <hex>', 'of this application only: its id, or the first 4 or more bytes')
     .option(
       '--since <time>',
-      'not before this time: ISO 8601, UTC unless it has a zone, or unix seconds. Earlier files are neither read nor verified',
+      'not before this time: ISO 8601, UTC unless it has a zone, or unix seconds. Earlier files are read only if --app-id matches nothing after it',
     )
     .option('--until <time>', 'before this time')
     .option('--partial', 'the oldest files have been moved away', false)
