@@ -1,10 +1,10 @@
 // The drivers make a new client for each call, and Python's asynchronous one a new event loop too.
 import { execFile } from 'node:child_process';
 import { once } from 'node:events';
-import { rmSync } from 'node:fs';
+import { renameSync, rmSync } from 'node:fs';
 import { createServer } from 'node:http';
 import type { Socket } from 'node:net';
-import { basename, dirname, join } from 'node:path';
+import { join } from 'node:path';
 import { text } from 'node:stream/consumers';
 import { promisify } from 'node:util';
 import { describe, expect, it, onTestFinished } from 'vitest';
@@ -116,11 +116,17 @@ describe.each(SDKS)('the SDK for %s', { timeout: 180_000 }, (sdk) => {
     expect(outcomes).toMatchObject(got('a', 'b', 'c'));
   });
 
-  it('keeps no connection to a relative path, which changes its meaning with the directory', async (context) => {
-    const agent = await serve();
-    const calls = ['a', 'b'].map((name) => ({ ...agent.getKey(name), socket: basename(agent.path) }));
-    const { outcomes } = await callSdk(context, sdk, calls, ['env', '-C', dirname(agent.path)]);
-    expect([outcomes, agent.connections.size]).toMatchObject([got('a', 'b'), 2]);
+  it('follows a path that comes to name another agent, or none, while the first one still runs', async (context) => {
+    const [first, second] = [await serve(), await serve()];
+    const mover = await serve(({ name, answer }) => {
+      if (name === 'replace') renameSync(second.path, first.path);
+      else rmSync(first.path);
+      answer();
+    });
+    const [a, b, c] = ['a', 'b', 'c'].map(first.getKey);
+    const { outcomes } = await callSdk(context, sdk, [a, mover.getKey('replace'), b, mover.getKey('remove'), c]);
+    expect(outcomes).toMatchObject([...got('a', 'replace', 'b', 'remove'), { code: 'UNREACHABLE' }]);
+    expect([first.names, second.names]).toEqual([['a'], ['b']]);
   });
 });
 

@@ -26,7 +26,7 @@ from ._connection import (
 )
 from ._error import DstackError
 from ._exchange import Call, Reply, Request
-from ._idle import keep, take
+from ._idle import keep, socket_file, take
 from ._socket_reader import SocketReader
 
 type Reader = asyncio.StreamReader | SocketReader
@@ -99,7 +99,8 @@ async def _ask_url(address: str, request: Request) -> Reply:
 
 
 async def _ask_socket(path: str, request: Request) -> Reply:
-    with take(path, request) or await _connected_socket(path) as connection:
+    file = socket_file(path, request)
+    with take(file) or await _connected_socket(path) as connection:
         # An agent may refuse a request, and close the connection, before it has read all of it.
         with suppress(BrokenPipeError):
             await asyncio.get_running_loop().sock_sendall(connection, _encode(path, request))
@@ -109,7 +110,7 @@ async def _ask_socket(path: str, request: Request) -> Reply:
         head = await _read_head(reader)
         reply = await _read_reply(reader, head)
         if len(reply.body) == head.length:
-            keep(path, request, connection, head)
+            keep(file, connection, head)
         return reply
 
 

@@ -10,7 +10,7 @@ from urllib.parse import urlsplit
 from ._address import agent_address, explain_failure, is_awaited, is_url
 from ._error import DstackError
 from ._exchange import Call, Reply, Request
-from ._idle import keep, take
+from ._idle import keep, socket_file, take
 
 #: Seconds. Evidence takes the hardware up to a few.
 TIMEOUT = 30.0
@@ -81,9 +81,10 @@ def may_wait(address: str, error: DstackError, until: float) -> bool:
 
 def _post(address: str, request: Request, timeout: float) -> Reply:
     deadline = time.monotonic() + timeout
+    file = socket_file(address, request)
     connection = _open(address, timeout)
     try:
-        if (idle := take(address, request)) is not None:
+        if (idle := take(file)) is not None:
             connection.sock = idle
             idle.settimeout(timeout)
         write_request(connection, address, request)
@@ -93,7 +94,7 @@ def _post(address: str, request: Request, timeout: float) -> Reply:
             chunk = response.read1(CHUNK)
             if not chunk:
                 if response.length == 0:
-                    keep(address, request, connection.sock, response)
+                    keep(file, connection.sock, response)
                 return Reply(response.status, bytes(body))
             body += chunk
             check_size(len(body))

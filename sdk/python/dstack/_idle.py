@@ -9,21 +9,34 @@ import socket
 from http import HTTPStatus
 from http.client import HTTPResponse
 
+from ._address import is_url
 from ._exchange import Request
 
 #: An agent has 4,096 places for all its callers.
 MAX_IDLE = 16
 
-#: The address and the process of each descriptor, with the newest last.
-_idle: dict[int, tuple[str, int]] = {}
+#: The device and the inode of a socket. Its path may come to name the socket of another application.
+type SocketFile = tuple[int, int]
+
+#: The socket and the process of each descriptor, with the newest last.
+_idle: dict[int, tuple[SocketFile, int]] = {}
 
 
-def take(address: str, request: Request) -> socket.socket | None:
-    """An idle connection for this request alone, which does not block."""
-    if not _may_reuse(address, request):
+def socket_file(address: str, request: Request) -> SocketFile | None:
+    """None if the request must have a connection of its own. One to a URL can die unnoticed."""
+    if not request.may_reuse or is_url(address):
         return None
+    try:
+        found = os.stat(address)
+    except OSError, ValueError:
+        return None
+    return found.st_dev, found.st_ino
+
+
+def take(file: SocketFile | None) -> socket.socket | None:
+    """An idle connection for one request alone, which does not block."""
     # A server that forks in C, such as uWSGI, runs no hook, so the process is compared too.
-    wanted = (address, os.getpid())
+    wanted = (file, os.getpid())
     for descriptor, owner in reversed(_idle.copy().items()):
         if owner != wanted or (removed := _idle.pop(descriptor, None)) is None:
             continue
@@ -35,17 +48,12 @@ def take(address: str, request: Request) -> socket.socket | None:
     return None
 
 
-def keep(address: str, request: Request, connection: socket.socket, response: HTTPResponse) -> None:
+def keep(file: SocketFile | None, connection: socket.socket, response: HTTPResponse) -> None:
     """Takes the descriptor away from ``connection`` if it can serve again. Call it only after the whole response."""
-    if not _may_reuse(address, request) or response.status != HTTPStatus.OK or response.will_close:
+    if file is None or response.status != HTTPStatus.OK or response.will_close:
         return
-    _idle[connection.detach()] = (address, os.getpid())
+    _idle[connection.detach()] = (file, os.getpid())
     _close_all_but(MAX_IDLE)
-
-
-def _may_reuse(address: str, request: Request) -> bool:
-    """A connection to a URL can die unnoticed, and after ``chdir`` a relative path may name another application."""
-    return request.may_reuse and address.startswith("/")
 
 
 def _is_quiet(connection: socket.socket) -> bool:

@@ -90,9 +90,9 @@ fn exchange(address: &Address, path: &str, body: &str, timeout: Duration) -> Res
 
 /// Speaks HTTP/1.0, in which no answer has chunks. Without `may_reuse`, the request has a new connection to itself.
 fn post(address: &Address, path: &str, body: &str, timeout: Duration, may_reuse: bool) -> io::Result<Vec<u8>> {
-    // A connection to a URL can die unnoticed, and in another directory a relative path may name another application.
+    // A connection to a URL can die unnoticed.
     let (host, prefix, kept_at) = match address {
-        Address::Unix(socket) => ("localhost", "", (may_reuse && socket.starts_with('/')).then_some(socket)),
+        Address::Unix(socket) => ("localhost", "", idle::socket_file(socket).filter(|_| may_reuse)),
         Address::Http { host, prefix } => (host.as_str(), prefix.as_str(), None),
     };
     let (length, connection) = (body.len(), if kept_at.is_some() { "keep-alive" } else { "close" });
@@ -100,16 +100,16 @@ fn post(address: &Address, path: &str, body: &str, timeout: Duration, may_reuse:
         "POST {prefix}{path} HTTP/1.0\r\nHost: {host}\r\nConnection: {connection}\r\n\
          Content-Type: application/json\r\nContent-Length: {length}\r\n\r\n{body}"
     );
-    let (mut stream, deadline): (Box<dyn Stream>, _) = match kept_at.and_then(|socket| idle::take(socket)) {
+    let (mut stream, deadline): (Box<dyn Stream>, _) = match kept_at.and_then(idle::take) {
         Some(stream) => (Box::new(stream), Instant::now() + timeout),
         None => open_when_there(address, timeout)?,
     };
     let answer = talk(&mut *stream, request.as_bytes(), deadline)?;
-    if let Some(socket) = kept_at
+    if let Some(file) = kept_at
         && kept_length(&answer) == Some(answer.len())
         && let Ok(stream) = (stream as Box<dyn Any>).downcast()
     {
-        idle::keep(socket, *stream);
+        idle::keep(file, *stream);
     }
     Ok(answer)
 }

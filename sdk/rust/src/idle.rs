@@ -2,6 +2,7 @@
 
 use crate::caller::locked;
 use std::io::{self, Read};
+use std::os::unix::fs::MetadataExt;
 use std::os::unix::net::UnixStream;
 use std::sync::Mutex;
 
@@ -11,19 +12,26 @@ const MAX_IDLE: usize = 16;
 /// The newest is last.
 static IDLE: Mutex<Vec<Idle>> = Mutex::new(Vec::new());
 
+/// The device and the inode of a socket. Its path may come to name the socket of another application.
+pub(crate) type SocketFile = (u64, u64);
+
+pub(crate) fn socket_file(path: &str) -> Option<SocketFile> {
+    std::fs::metadata(path).ok().map(|found| (found.dev(), found.ino()))
+}
+
 struct Idle {
-    path: String,
+    file: SocketFile,
     /// After a fork, parent and child would read each other's answers.
     process: u32,
     stream: UnixStream,
 }
 
 /// An idle connection for one request alone.
-pub(crate) fn take(path: &str) -> Option<UnixStream> {
+pub(crate) fn take(file: SocketFile) -> Option<UnixStream> {
     let process = std::process::id();
     let mut idle = locked(&IDLE);
     idle.retain(|each| each.process == process);
-    while let Some(at) = idle.iter().rposition(|each| each.path == path) {
+    while let Some(at) = idle.iter().rposition(|each| each.file == file) {
         let Idle { stream, .. } = idle.remove(at);
         if is_quiet(&stream) {
             return Some(stream);
@@ -33,12 +41,12 @@ pub(crate) fn take(path: &str) -> Option<UnixStream> {
 }
 
 /// Call it only after the whole answer.
-pub(crate) fn keep(path: &str, stream: UnixStream) {
+pub(crate) fn keep(file: SocketFile, stream: UnixStream) {
     let mut idle = locked(&IDLE);
     if idle.len() == MAX_IDLE {
         idle.remove(0);
     }
-    idle.push(Idle { path: path.to_owned(), process: std::process::id(), stream });
+    idle.push(Idle { file, process: std::process::id(), stream });
 }
 
 /// Is false if the agent has closed the connection, or has sent what nobody asked for.
@@ -58,17 +66,17 @@ mod tests {
         let mut agent_ends = Vec::new();
         for _ in 0..2 * MAX_IDLE {
             let (ours, agents) = UnixStream::pair()?;
-            keep("/a", ours);
+            keep((1, 1), ours);
             agent_ends.push(agents);
         }
-        assert!(take("/b").is_none());
-        let threads: Vec<_> = (0..2 * MAX_IDLE).map(|_| std::thread::spawn(|| take("/a"))).collect();
+        assert!(take((1, 2)).is_none());
+        let threads: Vec<_> = (0..2 * MAX_IDLE).map(|_| std::thread::spawn(|| take((1, 1)))).collect();
         let taken: Vec<_> = threads.into_iter().filter_map(|thread| thread.join().ok()?).collect();
         assert_eq!(taken.len(), MAX_IDLE);
 
-        let of_parent = |stream| Idle { path: "/a".to_owned(), process: std::process::id() + 1, stream };
+        let of_parent = |stream| Idle { file: (1, 1), process: std::process::id() + 1, stream };
         locked(&IDLE).extend(taken.into_iter().map(of_parent));
-        assert!(take("/a").is_none());
+        assert!(take((1, 1)).is_none());
         assert!(locked(&IDLE).is_empty());
         Ok(())
     }

@@ -1,7 +1,7 @@
 // One HTTP request to the guest agent. All clients of a process share the idle connections, which keep no process alive.
-import { type ClientRequest, Agent as HttpAgent, request as httpRequest } from 'node:http';
+import { statSync } from 'node:fs';
+import { type ClientRequest, Agent as HttpAgent, request as httpRequest, type RequestOptions } from 'node:http';
 import { Agent as HttpsAgent, request as httpsRequest } from 'node:https';
-import { isAbsolute } from 'node:path';
 // The global timers are those that an application's tests replace.
 import { clearTimeout, setTimeout } from 'node:timers';
 import { type AgentAddress, explainFailure } from './agent-address.js';
@@ -11,7 +11,19 @@ import { DstackError } from './dstack-error.js';
 const MAX_ANSWER = (4 * 50 + 32) * 1024 * 1024;
 /** An agent closes a connection after 10 idle seconds, and has 4,096 places for all its callers. */
 const KEPT = { keepAlive: true, timeout: 5_000, maxFreeSockets: 16 };
-const [OVER_HTTP, OVER_HTTPS] = [new HttpAgent(KEPT), new HttpsAgent(KEPT)];
+
+interface SocketOptions extends RequestOptions {
+  readonly socketFile?: string | undefined;
+}
+
+/** Keeps connections by the socket's file, because its path may come to name the socket of another application. */
+class SocketAgent extends HttpAgent {
+  override getName(options?: SocketOptions): string {
+    return String(options?.socketFile);
+  }
+}
+
+const [OVER_SOCKET, OVER_HTTP, OVER_HTTPS] = [new SocketAgent(KEPT), new HttpAgent(KEPT), new HttpsAgent(KEPT)];
 
 export interface AgentRequest {
   readonly path: string;
@@ -70,13 +82,24 @@ function open(address: AgentAddress, { path, body, mayReuse }: AgentRequest): Cl
   const headers = { 'content-type': 'application/json', 'content-length': Buffer.byteLength(body) };
   if ('socketPath' in address) {
     const { socketPath } = address;
-    // After `chdir`, a relative path may name the socket of another application.
-    const agent = mayReuse && isAbsolute(socketPath) && OVER_HTTP;
-    return httpRequest({ method: 'POST', socketPath, path, headers, agent });
+    const socketFile = mayReuse ? fileAt(socketPath) : undefined;
+    const agent = socketFile !== undefined && OVER_SOCKET;
+    const options: SocketOptions = { method: 'POST', socketPath, socketFile, path, headers, agent };
+    return httpRequest(options);
   }
   const url = new URL(address.url.pathname.replace(/\/+$/, '') + path, address.url);
   const [request, agent] = url.protocol === 'https:' ? [httpsRequest, OVER_HTTPS] : [httpRequest, OVER_HTTP];
   return request(url, { method: 'POST', headers, agent: mayReuse && agent });
+}
+
+/** Its device and inode. Without them, the attempt to connect says what is wrong. */
+function fileAt(path: string): string | undefined {
+  try {
+    const { dev, ino } = statSync(path, { bigint: true });
+    return `${dev}:${ino}`;
+  } catch {
+    return undefined;
+  }
 }
 
 /** Under Jest and in `node:vm`, Node's errors are no instances of this realm's `Error`. */
