@@ -123,8 +123,8 @@ describe.each(SDKS)('the SDK for %s', { timeout: 180_000 }, (sdk) => {
       else rmSync(first.path);
       answer();
     });
-    const [a, b, c] = ['a', 'b', 'c'].map(first.getKey);
-    const { outcomes } = await callSdk(context, sdk, [a, mover.getKey('replace'), b, mover.getKey('remove'), c]);
+    const calls = ['a', 'replace', 'b', 'remove', 'c'].map((name, at) => (at % 2 === 0 ? first : mover).getKey(name));
+    const { outcomes } = await callSdk(context, sdk, calls);
     expect(outcomes).toMatchObject([...got('a', 'replace', 'b', 'remove'), { code: 'UNREACHABLE' }]);
     expect([first.names, second.names]).toEqual([['a'], ['b']]);
   });
