@@ -1,7 +1,7 @@
 // The drivers make a new client for each call, and Python's asynchronous one a new event loop too.
 import { execFile } from 'node:child_process';
 import { once } from 'node:events';
-import { renameSync, rmSync } from 'node:fs';
+import { renameSync, rmSync, symlinkSync } from 'node:fs';
 import { createServer } from 'node:http';
 import type { Socket } from 'node:net';
 import { join } from 'node:path';
@@ -114,6 +114,27 @@ describe.each(SDKS)('the SDK for %s', { timeout: 180_000 }, (sdk) => {
     const trigger = await serve(({ answer }) => [...agent.connections][0]?.write(onTheWire('stray'), answer));
     const { outcomes } = await callSdk(context, sdk, [agent.getKey('a'), trigger.getKey('b'), agent.getKey('c')]);
     expect(outcomes).toMatchObject(got('a', 'b', 'c'));
+  });
+
+  it('keeps no connection whose path has changed during its first call', async (context) => {
+    const agent = await serve(({ name, answer }) => {
+      if (name === 'a') renameSync(agent.path, `${agent.path}.away`);
+      answer();
+    });
+    const mover = await serve(({ answer }) => {
+      renameSync(`${agent.path}.away`, agent.path);
+      answer();
+    });
+    const { outcomes } = await callSdk(context, sdk, [agent.getKey('a'), mover.getKey('back'), agent.getKey('b')]);
+    expect([outcomes, agent.connections.size]).toMatchObject([got('a', 'back', 'b'), 2]);
+  });
+
+  it('gives no connection of a link to the callers of the socket itself', async (context) => {
+    const agent = await serve();
+    symlinkSync(agent.path, `${agent.path}.link`);
+    const calls = [{ ...agent.getKey('a'), socket: `${agent.path}.link` }, agent.getKey('b')];
+    const { outcomes } = await callSdk(context, sdk, calls);
+    expect([outcomes, agent.connections.size]).toMatchObject([got('a', 'b'), 2]);
   });
 
   it('follows a path that comes to name another agent, or none, while the first one still runs', async (context) => {

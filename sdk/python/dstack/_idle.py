@@ -15,8 +15,8 @@ from ._exchange import Request
 #: An agent has 4,096 places for all its callers.
 MAX_IDLE = 16
 
-#: The device and the inode of a socket. Its path may come to name the socket of another application.
-type SocketFile = tuple[int, int]
+#: A path with its device and inode, because it may come to name the socket of another application.
+type SocketFile = tuple[str, int, int]
 
 #: The socket and the process of each descriptor, with the newest last.
 _idle: dict[int, tuple[SocketFile, int]] = {}
@@ -24,13 +24,15 @@ _idle: dict[int, tuple[SocketFile, int]] = {}
 
 def socket_file(address: str, request: Request) -> SocketFile | None:
     """None if the request must have a connection of its own. One to a URL can die unnoticed."""
-    if not request.may_reuse or is_url(address):
-        return None
+    return _file_at(address) if request.may_reuse and not is_url(address) else None
+
+
+def _file_at(path: str) -> SocketFile | None:
     try:
-        found = os.stat(address)
+        found = os.stat(path)
     except OSError, ValueError:
         return None
-    return found.st_dev, found.st_ino
+    return path, found.st_dev, found.st_ino
 
 
 def take(file: SocketFile | None) -> socket.socket | None:
@@ -51,6 +53,9 @@ def take(file: SocketFile | None) -> socket.socket | None:
 def keep(file: SocketFile | None, connection: socket.socket, response: HTTPResponse) -> None:
     """Takes the descriptor away from ``connection`` if it can serve again. Call it only after the whole response."""
     if file is None or response.status != HTTPStatus.OK or response.will_close:
+        return
+    # The path may have changed before the connection was made.
+    if _file_at(file[0]) != file:
         return
     _idle[connection.detach()] = (file, os.getpid())
     _close_all_but(MAX_IDLE)

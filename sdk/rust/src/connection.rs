@@ -100,13 +100,15 @@ fn post(address: &Address, path: &str, body: &str, timeout: Duration, may_reuse:
         "POST {prefix}{path} HTTP/1.0\r\nHost: {host}\r\nConnection: {connection}\r\n\
          Content-Type: application/json\r\nContent-Length: {length}\r\n\r\n{body}"
     );
-    let (mut stream, deadline): (Box<dyn Stream>, _) = match kept_at.and_then(idle::take) {
+    let (mut stream, deadline): (Box<dyn Stream>, _) = match kept_at.as_ref().and_then(idle::take) {
         Some(stream) => (Box::new(stream), Instant::now() + timeout),
         None => open_when_there(address, timeout)?,
     };
     let answer = talk(&mut *stream, request.as_bytes(), deadline)?;
     if let Some(file) = kept_at
         && kept_length(&answer) == Some(answer.len())
+        // The path may have changed before the connection was made.
+        && idle::socket_file(&file.0).as_ref() == Some(&file)
         && let Ok(stream) = (stream as Box<dyn Any>).downcast()
     {
         idle::keep(file, *stream);

@@ -12,11 +12,11 @@ const MAX_IDLE: usize = 16;
 /// The newest is last.
 static IDLE: Mutex<Vec<Idle>> = Mutex::new(Vec::new());
 
-/// The device and the inode of a socket. Its path may come to name the socket of another application.
-pub(crate) type SocketFile = (u64, u64);
+/// A path with its device and inode, because it may come to name the socket of another application.
+pub(crate) type SocketFile = (String, u64, u64);
 
 pub(crate) fn socket_file(path: &str) -> Option<SocketFile> {
-    std::fs::metadata(path).ok().map(|found| (found.dev(), found.ino()))
+    std::fs::metadata(path).ok().map(|found| (path.to_owned(), found.dev(), found.ino()))
 }
 
 struct Idle {
@@ -27,11 +27,11 @@ struct Idle {
 }
 
 /// An idle connection for one request alone.
-pub(crate) fn take(file: SocketFile) -> Option<UnixStream> {
+pub(crate) fn take(file: &SocketFile) -> Option<UnixStream> {
     let process = std::process::id();
     let mut idle = locked(&IDLE);
     idle.retain(|each| each.process == process);
-    while let Some(at) = idle.iter().rposition(|each| each.file == file) {
+    while let Some(at) = idle.iter().rposition(|each| each.file == *file) {
         let Idle { stream, .. } = idle.remove(at);
         if is_quiet(&stream) {
             return Some(stream);
@@ -60,23 +60,27 @@ fn is_quiet(mut stream: &UnixStream) -> bool {
 mod tests {
     use super::*;
 
+    fn file(inode: u64) -> SocketFile {
+        ("/a".to_owned(), 1, inode)
+    }
+
     /// It is one test, because tests run at the same time and the connections belong to the process.
     #[test]
     fn gives_few_connections_each_to_one_thread_and_none_to_another_process() -> io::Result<()> {
         let mut agent_ends = Vec::new();
         for _ in 0..2 * MAX_IDLE {
             let (ours, agents) = UnixStream::pair()?;
-            keep((1, 1), ours);
+            keep(file(1), ours);
             agent_ends.push(agents);
         }
-        assert!(take((1, 2)).is_none());
-        let threads: Vec<_> = (0..2 * MAX_IDLE).map(|_| std::thread::spawn(|| take((1, 1)))).collect();
+        assert!(take(&file(2)).is_none());
+        let threads: Vec<_> = (0..2 * MAX_IDLE).map(|_| std::thread::spawn(|| take(&file(1)))).collect();
         let taken: Vec<_> = threads.into_iter().filter_map(|thread| thread.join().ok()?).collect();
         assert_eq!(taken.len(), MAX_IDLE);
 
-        let of_parent = |stream| Idle { file: (1, 1), process: std::process::id() + 1, stream };
+        let of_parent = |stream| Idle { file: file(1), process: std::process::id() + 1, stream };
         locked(&IDLE).extend(taken.into_iter().map(of_parent));
-        assert!(take((1, 1)).is_none());
+        assert!(take(&file(1)).is_none());
         assert!(locked(&IDLE).is_empty());
         Ok(())
     }

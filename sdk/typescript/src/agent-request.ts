@@ -16,7 +16,7 @@ interface SocketOptions extends RequestOptions {
   readonly socketFile?: string | undefined;
 }
 
-/** Keeps connections by the socket's file, because its path may come to name the socket of another application. */
+/** Keeps connections by path and file, because a path may come to name the socket of another application. */
 class SocketAgent extends HttpAgent {
   override getName(options?: SocketOptions): string {
     return String(options?.socketFile);
@@ -85,18 +85,23 @@ function open(address: AgentAddress, { path, body, mayReuse }: AgentRequest): Cl
     const socketFile = mayReuse ? fileAt(socketPath) : undefined;
     const agent = socketFile !== undefined && OVER_SOCKET;
     const options: SocketOptions = { method: 'POST', socketPath, socketFile, path, headers, agent };
-    return httpRequest(options);
+    const request = httpRequest(options);
+    request.once('response', () => {
+      // The path may have changed before the connection was made.
+      if (!request.reusedSocket && fileAt(socketPath) !== socketFile) request.shouldKeepAlive = false;
+    });
+    return request;
   }
   const url = new URL(address.url.pathname.replace(/\/+$/, '') + path, address.url);
   const [request, agent] = url.protocol === 'https:' ? [httpsRequest, OVER_HTTPS] : [httpRequest, OVER_HTTP];
   return request(url, { method: 'POST', headers, agent: mayReuse && agent });
 }
 
-/** Its device and inode. Without them, the attempt to connect says what is wrong. */
+/** The path with its device and inode. Without them, the attempt to connect says what is wrong. */
 function fileAt(path: string): string | undefined {
   try {
     const { dev, ino } = statSync(path, { bigint: true });
-    return `${dev}:${ino}`;
+    return `${dev}:${ino}:${path}`;
   } catch {
     return undefined;
   }
