@@ -89,7 +89,7 @@ async function exchange(
     const date = Date.parse(answer.date ?? '');
     return {
       ...answer,
-      body: new Uint8Array(answer.body),
+      body: new Uint8Array(answer.body.buffer, answer.body.byteOffset, answer.body.length),
       replica: answer.replica ?? null,
       date: Number.isNaN(date) ? null : date,
     };

@@ -2,6 +2,7 @@ import { Admin, type ReadAuditLogResponse } from '../../../gen/dstack/kms/v1/adm
 import type { LogPage, PageRequest } from '../../kms/audit/log-pages.js';
 import { firstRecordOf, MAX_SEGMENT } from '../../kms/audit/segment-files.js';
 import type { LogReport } from '../../kms/audit/verify-log.js';
+import { ByteWriter } from '../../lib/encoding/byte-writer.js';
 import { CommandError } from '../../lib/errors/command-error.js';
 import type { AdminCall } from '../shared/admin/admin-client.js';
 import { withFields } from '../shared/admin/prpc-messages.js';
@@ -54,14 +55,16 @@ export async function fetchPage(
 
 /** The bytes of a file from `from` on; none if the KMS lacks it. @throws CommandError */
 export async function fetchFile(call: AdminCall, rootEpoch: number, file: string, from: number): Promise<RemoteFile> {
-  const parts: Uint8Array[] = [];
+  // Pages that were kept to the end of the file would be freed only by full garbage collections.
+  let whole: ByteWriter | undefined;
   for (let offset = from; ;) {
     const { data, size, previousFile, nextFile } = await fetchPage(call, { rootEpoch, file, offset });
     if (data.length === 0 && (offset > from || offset < size))
       throw new CommandError('UNAVAILABLE', `${file} became shorter while it was read: run the command again`);
-    parts.push(data);
+    whole ??= new ByteWriter(Math.max(0, size - from));
+    whole.raw(data);
     offset += data.length;
-    if (offset >= size) return { bytes: Buffer.concat(parts), previousFile, nextFile };
+    if (offset >= size) return { bytes: whole.view(), previousFile, nextFile };
   }
 }
 

@@ -6,11 +6,12 @@ export class BodyTooLarge extends Error {}
 
 /**
  * The whole body, at most `maxBytes`.
+ * @param announced its length, if known. Each larger buffer brings a full garbage collection nearer
  * @throws BodyTooLarge, and whatever reading the stream throws
  */
-export function boundedBytes(body: Readable, maxBytes: number): Promise<Buffer> {
+export function boundedBytes(body: Readable, maxBytes: number, announced = 0): Promise<Buffer> {
   return new Promise((resolve, reject) => {
-    const whole = new ByteWriter();
+    const whole = new ByteWriter(announced > 0 && announced <= maxBytes ? announced : undefined);
     let length = 0;
     finished(body, { writable: false }, (error) => (error ? reject(error) : resolve(whole.view())));
     body.on('data', (chunk: Buffer) => {

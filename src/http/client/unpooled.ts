@@ -80,7 +80,7 @@ function exchange(
       const pause = retryAfterMs({ 'retry-after': after, date });
       const head = { status: response.statusCode ?? 0, ...(pause === null ? {} : { retryAfterMs: pause }) };
       // Node takes an answer without a length for complete however it ends, so the request's errors still count.
-      boundedBytes(response, maxBytes).then(
+      boundedBytes(response, maxBytes, Number(response.headers['content-length'])).then(
         (bytes) =>
           resolve({
             ...head,

@@ -1,7 +1,12 @@
 /** A growing buffer, for the writers of binary formats and the readers of bodies. */
 export class ByteWriter {
-  protected out: Buffer = Buffer.allocUnsafe(1024);
+  protected out: Buffer;
   protected length = 0;
+
+  /** @param room bytes that fit before it grows */
+  constructor(room = 1024) {
+    this.out = Buffer.allocUnsafe(room);
+  }
 
   /** Appends `bytes` as they are. */
   raw(bytes: Uint8Array): this {
