@@ -25,6 +25,7 @@ export function openFileStore(path: string, log: Log, now: () => number): Policy
         sha256: file.sha256,
         revision: numbered.revision,
         follows: numbered.follows,
+        refused: numbered.refused,
         get problem() {
           return file.problem;
         },

@@ -60,7 +60,7 @@ function withoutFleet(saved: CommandResult, place: string): CommandResult {
   if (isDatabaseUrl(place) || existsSync(join(dirname(place), 'dstack-dev.json'))) return saved;
   const warnings = [
     ...(saved.warnings ?? []),
-    'Warning: this is in force only where a policy service or a KMS reads this very file. They refuse an older copy of it, as `dstack kms status` shows.',
+    'Warning: this is in force only where a policy service or a KMS reads this very file.',
   ];
   return { ...saved, warnings, json: { ...(saved.json as object), warnings } };
 }

@@ -153,6 +153,9 @@ function heldAgainst(seen: SeenRevision, numbered: NumberedFile): PolicySource {
     get revision() {
       return numbered.revision;
     },
+    get refused() {
+      return numbered.refused;
+    },
   };
 }
 

@@ -1,6 +1,8 @@
+import { isDeepStrictEqual } from 'node:util';
 import type { BootInfo } from '../../../attestation/evidence/boot-info.js';
 import { allowedPlatforms } from '../../../attestation/platform-rules.js';
 import type { SnpTcbRequirements } from '../../../attestation/sev-snp/tcb-requirements.js';
+import { DstackError } from '../../../lib/errors/base.js';
 import { namingFields, PolicyError } from '../../../lib/errors/policy-error.js';
 import type {
   AppAuthorizer,
@@ -31,6 +33,8 @@ export interface PolicySource {
   /** Of the text that was read last. */
   readonly sha256: string;
   readonly revision?: Revision;
+  /** What the file says in place of those parts, if that is refused for its revision. */
+  readonly refused?: PolicyParts | null;
 }
 
 /**
@@ -70,7 +74,9 @@ export class FilePolicy implements AppAuthorizer, KeyNames {
 
   /** @throws PolicyError BACKEND_… */
   entry(appId: string): AppRules | undefined {
-    return wellFormed(this.#part('apps').get(appId));
+    const entry = this.#entry(appId);
+    this.#assertUndisputed(epochsIn(entry), (other) => epochsIn(other.#entry(appId)));
+    return entry;
   }
 
   async appEpoch(appId: string): Promise<number> {
@@ -82,6 +88,16 @@ export class FilePolicy implements AppAuthorizer, KeyNames {
   }
 
   async currentRoot(): Promise<CurrentRoot | undefined> {
+    const current = this.#currentRoot();
+    this.#assertUndisputed(current, (other) => other.#currentRoot());
+    return current;
+  }
+
+  #entry(appId: string): AppRules | undefined {
+    return wellFormed(this.#part('apps').get(appId));
+  }
+
+  #currentRoot(): CurrentRoot | undefined {
     const { general, apps } = this.#file.read();
     if (general === null) throw this.#file.problem;
     const roots = registeredRoots(general);
@@ -157,13 +173,35 @@ export class FilePolicy implements AppAuthorizer, KeyNames {
   }
 
   async #authorize(as: 'app' | 'kms', info: BootInfo, wanted: WantedEpochs = {}): Promise<Authorization> {
+    const terms = this.#terms(as, info, wanted);
+    this.#assertUndisputed(terms, (other) => other.#terms(as, info, wanted));
+    return { ...terms, policyVersion: this.#file.sha256, ...this.#numbered };
+  }
+
+  /**
+   * Refused content may be an old copy, or may have a revocation that nobody has numbered. So it allows nothing, and the
+   * earlier content answers only where both say the same.
+   * @throws PolicyError BACKEND_…
+   */
+  #assertUndisputed<Answer>(answer: Answer, ask: (other: FilePolicy) => Answer): void {
+    const { refused = null } = this.#file;
+    if (refused === null) return;
+    const { problem, sha256 } = this.#file;
+    try {
+      if (isDeepStrictEqual(answer, ask(new FilePolicy({ read: () => refused, problem, sha256 }, this.#reader))))
+        return;
+    } catch (error) {
+      if (!(error instanceof DstackError)) throw error;
+    }
+    throw problem;
+  }
+
+  #terms(as: 'app' | 'kms', info: BootInfo, wanted: WantedEpochs): Authorization {
     const { general, apps, entry, denialReasons, identityNames = [] } = this.#judge(as, info);
     const [first] = denialReasons;
     if (first !== undefined) throw first.error;
     return {
       gatewayAppId: general.gatewayAppId,
-      policyVersion: this.#file.sha256,
-      ...this.#numbered,
       ...(entry?.requireSessionBinding === true ? { requireSessionBinding: true } : {}),
       ...(entry?.insecureKeysWithoutProof ? { insecureKeysWithoutProof: true } : {}),
       ...(identityNames.length === 0 ? {} : { identityNames }),
@@ -203,6 +241,12 @@ export class FilePolicy implements AppAuthorizer, KeyNames {
     };
   }
 }
+
+const epochsIn = (entry: AppRules | undefined): readonly unknown[] => [
+  entry?.currentAppEpoch ?? 0,
+  entry?.rootEpoch,
+  entry?.leak?.appEpoch,
+];
 
 /** Throws for a malformed entry, which neither allows nor denies. */
 function wellFormed(entry: AppRules | string | undefined): AppRules | undefined {

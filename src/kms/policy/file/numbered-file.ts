@@ -24,6 +24,7 @@ export class NumberedFile {
   #newest: Origin = { revision: NO_REVISION, follows: mayDescendFrom(null) };
   /** Where the last valid version of each part is from. */
   readonly #origins = new Map<string, Origin>();
+  #refused: PolicyParts | null = null;
 
   constructor(
     watch: (format: Format<PolicyParts>) => WatchedJsonFile<PolicyParts>,
@@ -36,15 +37,20 @@ export class NumberedFile {
         const understood = format.understand(json, conflicts);
         // `{}` allows nothing, and is the way to stop all releases at once.
         const isEmpty = isJsonObject(json) && Object.keys(json).length === 0;
-        if (isEmpty) for (const name of validNames(understood.parts)) this.#origins.delete(name);
+        if (isEmpty) {
+          for (const name of validNames(understood.parts)) this.#origins.delete(name);
+          this.#refused = null;
+        }
         if (isEmpty || understood.parts === format.nothing) return understood;
         const [before, revision, follows] = [this.#newest.revision, revisionOf(json), mayDescendFrom(json)];
         if (goesBack(before, revision) || (revision.number > before.number && !follows(before))) {
+          this.#refused = understood.parts;
           const text = withLostRevision(`the policy file ${lackOf(before, revision)}`, before);
           throw new PolicyWentBack('BACKEND_ANSWER_INVALID', text);
         }
         if (revision.number > before.number) log.info({ revision: revision.number }, 'the policy has a new revision');
         this.#newest = { revision, follows };
+        this.#refused = null;
         for (const name of validNames(understood.parts)) this.#origins.set(name, this.#newest);
         return understood;
       },
@@ -59,6 +65,11 @@ export class NumberedFile {
   /** The last revision that was read, while the file is refused for lacking it. */
   get missed(): Revision | null {
     return this.file.missingSeconds > 0 && this.file.problem instanceof PolicyWentBack ? this.#newest.revision : null;
+  }
+
+  /** The content that was last refused for its revision, until other content is accepted. */
+  get refused(): PolicyParts | null {
+    return this.#refused;
   }
 
   /** Whether that reading may descend from an earlier revision. */
