@@ -9,6 +9,7 @@ import { text } from 'node:stream/consumers';
 import { promisify } from 'node:util';
 import { describe, expect, it, onTestFinished } from 'vitest';
 import { DstackClient } from '../../sdk/typescript/src/index.js';
+import { requireProgram } from '../support/require-program.js';
 import { startAgent } from '../support/running-agent.js';
 import { scratchFolder } from '../support/sdk/svid-agent.js';
 import { callSdk, type SdkCall, SDKS } from '../support/sdk/three-sdks.js';
@@ -116,17 +117,41 @@ describe.each(SDKS)('the SDK for %s', { timeout: 180_000 }, (sdk) => {
     expect(outcomes).toMatchObject(got('a', 'b', 'c'));
   });
 
-  it('keeps no connection whose path has changed during its first call', async (context) => {
-    const agent = await serve(({ name, answer }) => {
-      if (name === 'a') renameSync(agent.path, `${agent.path}.away`);
+  it('asks the right agent after a path has gone to another and back while it connected', async (context) => {
+    const link = join(scratchFolder(), 'link.sock');
+    let flipping: NodeJS.Immediate | undefined;
+    onTestFinished(() => clearImmediate(flipping));
+    const pointAt = ({ path }: { path: string }): void => {
+      symlinkSync(path, `${link}.new`);
+      renameSync(`${link}.new`, link);
+    };
+    const settle = ({ answer }: Asked): void => {
+      clearImmediate(flipping);
+      pointAt(right);
       answer();
+    };
+    const [right, wrong] = [await serve(settle), await serve(settle)];
+    const flip = (): void => {
+      for (const agent of [right, wrong, right, wrong, right]) pointAt(agent);
+      flipping = setImmediate(flip);
+    };
+    const flipper = await serve(({ answer }) => {
+      for (const connection of [...right.connections, ...wrong.connections]) connection.destroy();
+      flip();
+      setTimeout(answer, 1);
     });
-    const mover = await serve(({ answer }) => {
-      renameSync(`${agent.path}.away`, agent.path);
-      answer();
-    });
-    const { outcomes } = await callSdk(context, sdk, [agent.getKey('a'), mover.getKey('back'), agent.getKey('b')]);
-    expect([outcomes, agent.connections.size]).toMatchObject([got('a', 'back', 'b'), 2]);
+    const byLink = (name: string): SdkCall => ({ ...right.getKey(name), socket: link });
+    const rounds = Array.from({ length: 100 }, () => [flipper.getKey('flip'), byLink('during'), byLink('after')]);
+    await callSdk(context, sdk, rounds.flat());
+    expect([right, wrong].map(({ names }) => names.filter((name) => name === 'after').length)).toEqual([100, 0]);
+  });
+
+  it('makes each call on a new connection where there is no /proc', async (context) => {
+    requireProgram(context, 'unshare');
+    const agent = await serve();
+    const withoutProc = ['unshare', '-rm', 'sh', '-c', 'mount -t tmpfs none /proc && exec "$@"', 'sh'];
+    const { outcomes } = await callSdk(context, sdk, ['a', 'b'].map(agent.getKey), withoutProc);
+    expect([outcomes, agent.connections.size]).toMatchObject([got('a', 'b'), 2]);
   });
 
   it('gives no connection of a link to the callers of the socket itself', async (context) => {

@@ -100,7 +100,8 @@ async def _ask_url(address: str, request: Request) -> Reply:
 
 async def _ask_socket(path: str, request: Request) -> Reply:
     file = socket_file(path, request)
-    with take(file) or await _connected_socket(path) as connection:
+    shared = take(file)
+    with shared or await _connected_socket(path) as connection:
         # An agent may refuse a request, and close the connection, before it has read all of it.
         with suppress(BrokenPipeError):
             await asyncio.get_running_loop().sock_sendall(connection, _encode(path, request))
@@ -109,8 +110,8 @@ async def _ask_socket(path: str, request: Request) -> Reply:
         reader = SocketReader(connection)
         head = await _read_head(reader)
         reply = await _read_reply(reader, head)
-        if len(reply.body) == head.length:
-            keep(file, connection, head)
+        if shared is not None and len(reply.body) == head.length:
+            keep(file, shared, head)
         return reply
 
 

@@ -84,17 +84,17 @@ def _post(address: str, request: Request, timeout: float) -> Reply:
     file = socket_file(address, request)
     connection = _open(address, timeout)
     try:
-        if (idle := take(file)) is not None:
-            connection.sock = idle
-            idle.settimeout(timeout)
+        if (shared := take(file)) is not None:
+            connection.sock = shared
+            shared.settimeout(timeout)
         write_request(connection, address, request)
         response = connection.getresponse()
         body = bytearray()
         while True:
             chunk = response.read1(CHUNK)
             if not chunk:
-                if response.length == 0:
-                    keep(file, connection.sock, response)
+                if shared is not None and response.length == 0:
+                    keep(file, shared, response)
                 return Reply(response.status, bytes(body))
             body += chunk
             check_size(len(body))

@@ -6,6 +6,8 @@ which a fork or a signal handler could find taken: a connection belongs to whoev
 
 import os
 import socket
+import sys
+from contextlib import suppress
 from http import HTTPStatus
 from http.client import HTTPResponse
 
@@ -24,19 +26,39 @@ _idle: dict[int, tuple[SocketFile, int]] = {}
 
 def socket_file(address: str, request: Request) -> SocketFile | None:
     """None if the request must have a connection of its own. One to a URL can die unnoticed."""
-    return _file_at(address) if request.may_reuse and not is_url(address) else None
-
-
-def _file_at(path: str) -> SocketFile | None:
+    if sys.platform != "linux" or not request.may_reuse or is_url(address):
+        return None
     try:
-        found = os.stat(path)
+        found = os.stat(address)
     except OSError, ValueError:
         return None
-    return path, found.st_dev, found.st_ino
+    return address, found.st_dev, found.st_ino
 
 
 def take(file: SocketFile | None) -> socket.socket | None:
-    """An idle connection for one request alone, which does not block."""
+    """A connection to that very file, for one request alone. It does not block, and no other may go to ``keep``."""
+    return None if file is None else _take_idle(file) or _connect(file)
+
+
+def _connect(file: SocketFile) -> socket.socket | None:
+    """Connects through a descriptor, which no change of the path can redirect."""
+    path, device, inode = file
+    connection = socket.socket(socket.AF_UNIX, socket.SOCK_STREAM)
+    connection.setblocking(False)
+    with suppress(OSError):
+        descriptor = os.open(path, os.O_PATH)
+        try:
+            found = os.fstat(descriptor)
+            if (found.st_dev, found.st_ino) == (device, inode):
+                connection.connect(f"/proc/self/fd/{descriptor}")
+                return connection
+        finally:
+            os.close(descriptor)
+    connection.close()
+    return None
+
+
+def _take_idle(file: SocketFile) -> socket.socket | None:
     # A server that forks in C, such as uWSGI, runs no hook, so the process is compared too.
     wanted = (file, os.getpid())
     for descriptor, owner in reversed(_idle.copy().items()):
@@ -53,9 +75,6 @@ def take(file: SocketFile | None) -> socket.socket | None:
 def keep(file: SocketFile | None, connection: socket.socket, response: HTTPResponse) -> None:
     """Takes the descriptor away from ``connection`` if it can serve again. Call it only after the whole response."""
     if file is None or response.status != HTTPStatus.OK or response.will_close:
-        return
-    # The path may have changed before the connection was made.
-    if _file_at(file[0]) != file:
         return
     _idle[connection.detach()] = (file, os.getpid())
     _close_all_but(MAX_IDLE)

@@ -4,7 +4,6 @@ use crate::address::{Address, USE_SOCKET};
 use crate::answer::Answer;
 use crate::{Error, idle};
 use serde_json::Value;
-use std::any::Any;
 use std::collections::BTreeMap;
 use std::io::{self, Read, Write};
 use std::net::{TcpStream, ToSocketAddrs};
@@ -91,27 +90,23 @@ fn exchange(address: &Address, path: &str, body: &str, timeout: Duration) -> Res
 /// Speaks HTTP/1.0, in which no answer has chunks. Without `may_reuse`, the request has a new connection to itself.
 fn post(address: &Address, path: &str, body: &str, timeout: Duration, may_reuse: bool) -> io::Result<Vec<u8>> {
     // A connection to a URL can die unnoticed.
-    let (host, prefix, kept_at) = match address {
+    let (host, prefix, file) = match address {
         Address::Unix(socket) => ("localhost", "", idle::socket_file(socket).filter(|_| may_reuse)),
         Address::Http { host, prefix } => (host.as_str(), prefix.as_str(), None),
     };
-    let (length, connection) = (body.len(), if kept_at.is_some() { "keep-alive" } else { "close" });
+    let shared = file.as_ref().and_then(|file| idle::take(file).or_else(|| idle::connect(file)));
+    let (length, connection) = (body.len(), if shared.is_some() { "keep-alive" } else { "close" });
     let request = format!(
         "POST {prefix}{path} HTTP/1.0\r\nHost: {host}\r\nConnection: {connection}\r\n\
          Content-Type: application/json\r\nContent-Length: {length}\r\n\r\n{body}"
     );
-    let (mut stream, deadline): (Box<dyn Stream>, _) = match kept_at.as_ref().and_then(idle::take) {
-        Some(stream) => (Box::new(stream), Instant::now() + timeout),
-        None => open_when_there(address, timeout)?,
+    let Some((file, mut stream)) = file.zip(shared) else {
+        let (mut stream, deadline) = open_when_there(address, timeout)?;
+        return talk(&mut *stream, request.as_bytes(), deadline);
     };
-    let answer = talk(&mut *stream, request.as_bytes(), deadline)?;
-    if let Some(file) = kept_at
-        && kept_length(&answer) == Some(answer.len())
-        // The path may have changed before the connection was made.
-        && idle::socket_file(&file.0).as_ref() == Some(&file)
-        && let Ok(stream) = (stream as Box<dyn Any>).downcast()
-    {
-        idle::keep(file, *stream);
+    let answer = talk(&mut stream, request.as_bytes(), Instant::now() + timeout)?;
+    if kept_length(&answer) == Some(answer.len()) {
+        idle::keep(file, stream);
     }
     Ok(answer)
 }
@@ -121,7 +116,7 @@ fn broke_off(cause: &io::Error) -> bool {
     matches!(cause.kind(), io::ErrorKind::ConnectionReset | io::ErrorKind::BrokenPipe)
 }
 
-trait Stream: Any + Read + Write {
+trait Stream: Read + Write {
     fn set_timeout(&self, timeout: Duration) -> io::Result<()>;
 }
 

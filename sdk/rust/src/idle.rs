@@ -1,13 +1,17 @@
 //! The idle connections to unix sockets, which all clients and threads of a process take in turn.
 
 use crate::caller::locked;
+use std::fs::File;
 use std::io::{self, Read};
-use std::os::unix::fs::MetadataExt;
+use std::os::fd::AsRawFd;
+use std::os::unix::fs::{MetadataExt, OpenOptionsExt};
 use std::os::unix::net::UnixStream;
 use std::sync::Mutex;
 
 /// An agent has 4,096 places for all its callers.
 const MAX_IDLE: usize = 16;
+/// Linux's flag for a descriptor that only names a file. On musl, the standard library drops it, so `connect` gives `None`.
+const O_PATH: i32 = 0o10000000;
 
 /// The newest is last.
 static IDLE: Mutex<Vec<Idle>> = Mutex::new(Vec::new());
@@ -16,7 +20,15 @@ static IDLE: Mutex<Vec<Idle>> = Mutex::new(Vec::new());
 pub(crate) type SocketFile = (String, u64, u64);
 
 pub(crate) fn socket_file(path: &str) -> Option<SocketFile> {
-    std::fs::metadata(path).ok().map(|found| (path.to_owned(), found.dev(), found.ino()))
+    let found = cfg!(target_os = "linux").then(|| std::fs::metadata(path))?.ok()?;
+    Some((path.to_owned(), found.dev(), found.ino()))
+}
+
+/// Connects through a descriptor, which no change of the path can redirect. No other connection may go to `keep`.
+pub(crate) fn connect((path, device, inode): &SocketFile) -> Option<UnixStream> {
+    let pinned = File::options().read(true).custom_flags(O_PATH).open(path).ok()?;
+    pinned.metadata().ok().filter(|found| (found.dev(), found.ino()) == (*device, *inode))?;
+    UnixStream::connect(format!("/proc/self/fd/{}", pinned.as_raw_fd())).ok()
 }
 
 struct Idle {

@@ -1,27 +1,16 @@
 // One HTTP request to the guest agent. All clients of a process share the idle connections, which keep no process alive.
-import { statSync } from 'node:fs';
-import { type ClientRequest, Agent as HttpAgent, request as httpRequest, type RequestOptions } from 'node:http';
+import { type ClientRequest, Agent as HttpAgent, request as httpRequest } from 'node:http';
 import { Agent as HttpsAgent, request as httpsRequest } from 'node:https';
 // The global timers are those that an application's tests replace.
 import { clearTimeout, setTimeout } from 'node:timers';
 import { type AgentAddress, explainFailure } from './agent-address.js';
 import { DstackError } from './dstack-error.js';
+import { SocketAgent } from './socket-agent.js';
 
 /** Bytes. Info with a compose file of 50 MiB is the largest answer, and escapes can make that four times as long. */
 const MAX_ANSWER = (4 * 50 + 32) * 1024 * 1024;
 /** An agent closes a connection after 10 idle seconds, and has 4,096 places for all its callers. */
 const KEPT = { keepAlive: true, timeout: 5_000, maxFreeSockets: 16 };
-
-interface SocketOptions extends RequestOptions {
-  readonly socketFile?: string | undefined;
-}
-
-/** Keeps connections by path and file, because a path may come to name the socket of another application. */
-class SocketAgent extends HttpAgent {
-  override getName(options?: SocketOptions): string {
-    return String(options?.socketFile);
-  }
-}
 
 const [OVER_SOCKET, OVER_HTTP, OVER_HTTPS] = [new SocketAgent(KEPT), new HttpAgent(KEPT), new HttpsAgent(KEPT)];
 
@@ -81,30 +70,12 @@ export function post(address: AgentAddress, given: AgentRequest): Promise<HttpAn
 function open(address: AgentAddress, { path, body, mayReuse }: AgentRequest): ClientRequest {
   const headers = { 'content-type': 'application/json', 'content-length': Buffer.byteLength(body) };
   if ('socketPath' in address) {
-    const { socketPath } = address;
-    const socketFile = mayReuse ? fileAt(socketPath) : undefined;
-    const agent = socketFile !== undefined && OVER_SOCKET;
-    const options: SocketOptions = { method: 'POST', socketPath, socketFile, path, headers, agent };
-    const request = httpRequest(options);
-    request.once('response', () => {
-      // The path may have changed before the connection was made.
-      if (!request.reusedSocket && fileAt(socketPath) !== socketFile) request.shouldKeepAlive = false;
-    });
-    return request;
+    const options = { method: 'POST', socketPath: address.socketPath, path, headers };
+    return mayReuse ? OVER_SOCKET.request(options) : httpRequest({ ...options, agent: false });
   }
   const url = new URL(address.url.pathname.replace(/\/+$/, '') + path, address.url);
   const [request, agent] = url.protocol === 'https:' ? [httpsRequest, OVER_HTTPS] : [httpRequest, OVER_HTTP];
   return request(url, { method: 'POST', headers, agent: mayReuse && agent });
-}
-
-/** The path with its device and inode. Without them, the attempt to connect says what is wrong. */
-function fileAt(path: string): string | undefined {
-  try {
-    const { dev, ino } = statSync(path, { bigint: true });
-    return `${dev}:${ino}:${path}`;
-  } catch {
-    return undefined;
-  }
 }
 
 /** Under Jest and in `node:vm`, Node's errors are no instances of this realm's `Error`. */
