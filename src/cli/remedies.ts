@@ -115,7 +115,7 @@ const REMEDIES: { readonly [Code in DiagnosticCode]: (facts: Facts<Code>) => str
   POLICY_LACKS_HIGHEST_REVISION: ({ revision }) => `Put it back, or follow ${HIGHEST_GUIDE} with ${revision}`,
   // Only `fleet status` sees all who remember a revision, and the backups.
   POLICY_LACKS_REVISION: ({ revision }) =>
-    `Run \`dstack fleet status\`, which looks for a backup with that revision, and take the steps that it prints. Without a fleet, follow ${RECOVERY_GUIDE}: put the newest copy back, repeat every edit up to revision ${revision} that it lacks, revocations above all, and only then run \`${renumberCommand(revision)}\``,
+    `Run \`dstack fleet status\`, which looks for a backup with that revision, and take the steps that it prints. Without a fleet, follow ${RECOVERY_GUIDE}: put the newest copy back, repeat every edit that it lacks, both up to revision ${revision} and since the restore, revocations above all, and only then run \`${renumberCommand(revision)}\`. If nothing was restored, and you have edited the newest policy by hand, that command is enough`,
   POLICY_SERVICE_WENT_BACK: () => 'run `dstack fleet status`, or see its log',
   RESTORE_AWAITED: () =>
     'Each holder sets ROOT to the root public key from their own records, and MR to the measurement that they computed. Then they run `dstack kms restore <address of the KMS> --backup backup.json --identity holder.key --expected-root "${ROOT:?}" --measurement "${MR:?}"` on their own machine. On SEV-SNP they add `--sev-snp-tcb-requirements minimum.json`, and for a simulated KMS `--collateral "${DSTACK_DEV_DIR:-.}/collateral.json" --root "${DSTACK_DEV_DIR:-.}/tdx-root.pem"`. The steps are in docs/guides/disaster-recovery.md',

@@ -63,6 +63,7 @@ describe.each(['own file', 'service'] as const)('%s', (where) => {
     ['removes a version', { composeHashes: [] }, false],
     ['demands a ticket', { launchTickets: ['a'.repeat(64)] }, false],
     ['demands a bound session', { requireSessionBinding: true }, false],
+    ['declares another key', { declaredKeys: ['b'] }, false],
     ['adds a version', { composeHashes: [hex(REVOKED.composeHash), 'a'.repeat(64)] }, true],
   ])('an edit by hand that %s, and lacks a new number', async (_, change, isServed) => {
     const { kms } = await numberedKms(where);

@@ -157,8 +157,9 @@ export class FilePolicy implements AppAuthorizer, KeyNames {
   }
 
   async exists(appId: string, name: string): Promise<boolean> {
-    const declared = this.entry(appId)?.declaredKeys ?? null;
-    return declared === null || declared.includes(name);
+    const exists = declares(this.entry(appId), name);
+    this.#assertUndisputed(exists, (other) => declares(other.#entry(appId), name));
+    return exists;
   }
 
   get #numbered(): { readonly policyRevision?: number } {
@@ -241,6 +242,8 @@ export class FilePolicy implements AppAuthorizer, KeyNames {
     };
   }
 }
+
+const declares = (entry: AppRules | undefined, name: string): boolean => entry?.declaredKeys?.includes(name) ?? true;
 
 const epochsIn = (entry: AppRules | undefined): readonly unknown[] => [
   entry?.currentAppEpoch ?? 0,
