@@ -125,6 +125,8 @@ def _encode(address: str, request: Request) -> bytes:
 
 async def _connected_socket(path: str) -> socket.socket:
     """asyncio would take the refusal of a full queue for a connection, and a burst of calls fills the queue."""
+    # Other tasks get their turn even if a caller repeats a failing call without a pause.
+    await asyncio.sleep(0)
     connection = socket.socket(socket.AF_UNIX, socket.SOCK_STREAM)
     try:
         connection.setblocking(False)

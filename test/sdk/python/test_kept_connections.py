@@ -111,6 +111,16 @@ class WithFakeAgent(unittest.TestCase):
         self.assertEqual(asyncio.run(calls()), key_of("after"))
         self.assertEqual([self.shared("before", "slow"), self.shared("slow", "after")], [True, False])
 
+    def test_a_call_that_cannot_connect_gives_other_tasks_their_turn(self):
+        async def call():
+            turns = []
+            asyncio.get_running_loop().call_soon(turns.append, "other")
+            with self.assertRaises(DstackError):
+                await AsyncDstackClient(f"{self.path}.missing").get_key("a")
+            return list(turns)
+
+        self.assertEqual(asyncio.run(call()), ["other"])
+
     def test_keeps_16_connections_of_a_burst(self):
         async def burst(prefix):
             names = [f"{prefix}-{index}" for index in range(40)]
