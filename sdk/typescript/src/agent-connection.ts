@@ -1,8 +1,9 @@
 import { setTimeout as sleep } from 'node:timers/promises';
 import { agentAddress, isAwaited, USE_SOCKET } from './agent-address.js';
-import { type AgentRequest, codeOf, type HttpAnswer, post } from './agent-request.js';
+import { codeOf, type HttpAnswer, post } from './agent-request.js';
 import { Answer } from './answer.js';
 import { DstackError } from './dstack-error.js';
+import type { AgentRequest } from './exchange.js';
 import { checkTimeout, EPOCH_NAME, readOptions } from './options.js';
 
 export interface ClientOptions {
