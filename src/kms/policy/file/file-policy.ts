@@ -176,7 +176,8 @@ export class FilePolicy implements AppAuthorizer, KeyNames {
   async #authorize(as: 'app' | 'kms', info: BootInfo, wanted: WantedEpochs = {}): Promise<Authorization> {
     const terms = this.#terms(as, info, wanted);
     this.#assertUndisputed(terms, (other) => other.#terms(as, info, wanted));
-    return { ...terms, policyVersion: this.#file.sha256, ...this.#numbered };
+    const { gatewayAppId, ...further } = terms;
+    return { gatewayAppId, policyVersion: this.#file.sha256, ...this.#numbered, ...further };
   }
 
   /**
