@@ -33,7 +33,7 @@ export interface PolicySource {
   /** Of the text that was read last. */
   readonly sha256: string;
   readonly revision?: Revision;
-  /** What the file says in place of those parts, if that is refused for its revision. */
+  /** The content of a file that was refused for its revision. `read` then gives the earlier content. */
   readonly refused?: PolicyParts | null;
 }
 
