@@ -1,4 +1,5 @@
 // While a file is refused for its revision, the earlier content stands in for it. It must not outlive a revocation in that file.
+import { renameSync, writeFileSync } from 'node:fs';
 import { describe, expect, it } from 'vitest';
 import { allow, revoke } from '../../../src/cli/policy/command.js';
 import { appEpoch } from '../../../src/cli/policy/epochs.js';
@@ -38,6 +39,29 @@ describe.each(['own file', 'service'] as const)('%s', (where) => {
     await renumber({ ...options, after: 3 });
     await hasSeen(kms, 4);
     expect(await served(kms)).toEqual([true, false]);
+  });
+
+  it('the repair in a draft keeps that revocation in force at every step', async () => {
+    const { kms, options, newest } = await restored();
+    await revoke(undefined, { ...options, appId });
+    const draft = `${options.policy}.draft`;
+    writeFileSync(draft, newest);
+    await revoke(undefined, { ...options, policy: draft, appId });
+    expect(await served(kms)).toEqual([true, false]);
+    renameSync(draft, options.policy);
+    expect(await served(kms)).toEqual([true, false]);
+    await renumber({ ...options, after: 3 });
+    expect(await served(kms)).toEqual([true, false]);
+    await expect.poll(() => kms.complaints(), SETTLED).toEqual([]);
+  });
+
+  it('`{}` stops every key, and the copy of the file brings them back', async () => {
+    const { kms } = await numberedKms(where);
+    const copy = kms.policy;
+    kms.policy = '{}';
+    expect(await served(kms)).toEqual([false, false]);
+    kms.policy = copy;
+    await expect.poll(() => served(kms), SETTLED).toEqual([true, true]);
   });
 
   it('that revocation outlasts a half-written file, and ends with a file that is accepted', async () => {
