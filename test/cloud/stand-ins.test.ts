@@ -224,7 +224,7 @@ describe("the simulated cloud with upstream's tool", () => {
 
   /** Writes a project that `dstack-cloud new` has not made. No serialiser would write its app-compose.json again. */
   function writeProject(name: string, id: string, gcp: object, compose: { key_provider: string }, file: string): void {
-    const app = { name, os_image: 'dstack-0.6.6', platform: 'gcp', app_id: id, instance_id_seed: '5e'.repeat(20) };
+    const app = { name, os_image: 'dstack-0.6.9', platform: 'gcp', app_id: id, instance_id_seed: '5e'.repeat(20) };
     const gcp_config = { project: 'ours', zone: 'us-central1-b', instance_name: name, ...gcp };
     cloud.write(`${name}/app.json`, JSON.stringify({ ...app, ...compose, gcp_config, app_compose_file: 'own.json' }));
     const manifest = { manifest_version: 2, name, runner: 'docker-compose', docker_compose_file: file, ...compose };
@@ -256,8 +256,8 @@ describe("the simulated cloud with upstream's tool", () => {
     expect(await refused('gcloud compute networks list --project=theirs')).toContain('not found');
     expect(await refused('gcloud compute networks list --colour')).toContain('unrecognized');
     expect(await refused('gcloud compute nets list')).toContain('Invalid choice');
-    image = await cloud.unpackImage('dstack-0.6.6');
-    expect(await run('sha256sum <dstack-0.6.6/sha256sum.txt')).toContain(cloud.read('dstack-0.6.6/digest.txt').trim());
+    image = await cloud.unpackImage('dstack-0.6.9');
+    expect(await run('sha256sum <dstack-0.6.9/sha256sum.txt')).toContain(cloud.read('dstack-0.6.9/digest.txt').trim());
     const services = { kms_urls: ['https://kms-a.example.com:12001'] };
     cloud.write('private.json', JSON.stringify({ image_search_paths: ['~'], services }));
     const published = 'docker://registry.example.com/dstack-kms:1';

@@ -110,12 +110,12 @@ describe('a cloud set-up of dstack-node 0.7', () => {
     const archive = 'oci-archive:$CLONE/build/dstack-kms-lean.tar';
     await run(`skopeo copy --quiet --preserve-digests ${archive} docker://${image}:1`);
     const digest = await run(`skopeo inspect --format {{.Digest}} docker://${image}:1`);
-    await cloud.unpackImage('dstack-0.6.6');
-    await run('mv ~/dstack-0.6.6 .');
+    await cloud.unpackImage('dstack-0.6.9');
+    await run('mv ~/dstack-0.6.9 .');
     edit('fleet.toml', 'name = "kms-1"', 'name = "kms-3"');
     edit('fleet.toml', 'name = "kms-2"', 'name = "kms-4"');
     expect((await people.once('dstack fleet apply')).text).toContain('which is from before dstack-node 0.8');
-    edit('fleet.toml', /^image = .*\nos_image = .*/m, `image = "${image}@${digest}"\nos_image = "dstack-0.6.6"`);
+    edit('fleet.toml', /^image = .*\nos_image = .*/m, `image = "${image}@${digest}"\nos_image = "dstack-0.6.9"`);
     const delays = people.delays;
     const printed = await follow(REPLACE, 'Fleets');
     expect(printed).toContain('kms-1 does not check that the policy allows it');

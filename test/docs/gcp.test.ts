@@ -38,7 +38,7 @@ function pull(workstation: Workstation, { disk, stub }: Boot = {}, image = 'dsta
 }
 
 async function listOf(boot: Boot, workstation = new Workstation()): Promise<object> {
-  pull(workstation, boot, 'dstack-0.6.6');
+  pull(workstation, boot, 'dstack-0.6.9');
   await workstation.follow('List the registers of an image');
   return JSON.parse(workstation.read('images.json')) as object;
 }

@@ -98,8 +98,8 @@ describe('production', () => {
       const names = { '<registry>': 'registry.example.com', '<policy service>': 'policy.example.com' };
       production.write('by-hand.yaml', filled(template, { ...names, ...sitePins() }));
       await operator.run('mkdir ~/kms-3 && cd ~/kms-3 && cp ~/by-hand.yaml docker-compose.yaml');
-      await init('dstack-0.6.4');
-      await deploy('kms-3', 'dstack-0.6.4');
+      await init('dstack-0.6.9');
+      await deploy('kms-3', 'dstack-0.6.9');
       const kms = vmm.guest('kms-3');
       const log = (): Promise<string> => kms.run('docker logs dstack-kms-1 2>&1');
       expect(await log()).toContain('webhook https://policy.example.com');
@@ -107,7 +107,7 @@ describe('production', () => {
 
       // The folder that the KMS uses where none is named.
       await operator.run(`sed -i 's/policy.example.com/other.example.com/; /cache_dir/d' docker-compose.yaml`);
-      await init('dstack-0.6.4');
+      await init('dstack-0.6.9');
       await operator.run('dstack policy allow app-compose.json --policy ~/policy.json');
       kms.deployment.composeFile = production.read('kms-3/app-compose.json');
       expect(await kms.reboot()).toEqual([]);
@@ -119,7 +119,7 @@ describe('production', () => {
     });
   });
 
-  describe('before dstack 0.6.4', () => {
+  describe('other OS images', () => {
     const sign = (host: string, token: string): Promise<string> =>
       operator.run(
         `curl -sk --retry 3 --retry-all-errors -H 'Authorization: Bearer ${token}' '${host}/sign?message=hello'`,
@@ -134,7 +134,7 @@ describe('production', () => {
       vmm.release = '0.5';
       owner = await production.terminal('~', {
         '<hash of the OS image>': hash,
-        'dstack-0.6.4': 'dstack-0.5.11',
+        'dstack-0.6.9': 'dstack-0.5.11',
         'env seal': 'env seal --legacy',
         '.sealed-env': '.encrypted-env',
         sealed_env: 'encrypted_env',
@@ -150,16 +150,16 @@ describe('production', () => {
     });
 
     it('it keeps its key, its secret and its disk on an OS image with our agent', async () => {
-      vmm.release = '0.6';
-      const builder = await production.terminal('~', { 'dstack-0.6.4': 'own-0.6.1' });
+      vmm.release = 'tested';
+      const builder = await production.terminal('~', { 'dstack-0.6.9': 'own-0.6.9' });
       production.write('vmm.sh', await owner.run('declare -f vmm'));
       await builder.run('. ~/vmm.sh; cd ~/signer');
       const guest = vmm.guest('signer');
       await guest.run('echo kept >/dstack/persistent/note');
-      const early = await builder.run(`jq '.image = "own-0.6.1"' vm-id.json | vmm UpdateVm || true`);
+      const early = await builder.run(`jq '.image = "own-0.6.9"' vm-id.json | vmm UpdateVm || true`);
       expect(early).toContain('vm should be stopped before resize');
       await builder.follow('docs/guides/os-image.md');
-      expect(guest.deployment.image).toBe('own-0.6.1');
+      expect(guest.deployment.image).toBe('own-0.6.9');
       expect(await guest.run('curl -fsS http://localhost:8090/attestation')).toContain(guest.deployment.appId);
       expect(await sign(`https://${guest.hostname}:8443`, 'correct horse')).toBe(mac);
       expect(await guest.run('cat /dstack/persistent/note')).toBe('kept');
@@ -184,9 +184,9 @@ describe('production', () => {
         `docker build -q -f Containerfile --build-arg DSTACK=registry.example.com/dstack-kms:1 -t ${image} . && docker push -q ${image}`,
       );
       await operator.run(pinImage(image));
-      await init('dstack-0.6.1');
+      await init('dstack-0.6.9');
       await operator.run(`dstack env seal --legacy example.env --kms-url ${KMS_URL}`);
-      await deploy('hello', 'dstack-0.6.1', `{encrypted_env: "${await hexOf('.encrypted-env')}"}`);
+      await deploy('hello', 'dstack-0.6.9', `{encrypted_env: "${await hexOf('.encrypted-env')}"}`);
       const guest = vmm.guest('hello');
       const url = `https://${guest.deployment.appId}-3000.gateway.example.com`;
       expect(await sign(url, 'correct horse')).toMatch(/^\{"mac":"[0-9a-f]{64}"\}$/);
@@ -224,12 +224,13 @@ describe('production', () => {
         production.write('values/docker-compose.yaml', JSON.stringify({ services }));
         production.write('values/.env', `PLAIN="a \\"b\\" 'c' $d \`e\` #f ü"\nLINES='one\ntwo'\nSLASHES='a\\\\b'\n`);
         await operator.run(pinImage(image));
-        await init('own-0.6.1');
+        vmm.release = '0.5';
+        await init('own-0.5.11');
         await operator.run(`dstack env seal --kms-url ${KMS_URL} && dstack env seal --legacy --kms-url ${KMS_URL}`);
         const sealed = await operator.run('jq -Rs . .sealed-env');
         await deploy(
           'values',
-          'own-0.6.1',
+          'own-0.5.11',
           `{encrypted_env: "${await hexOf('.encrypted-env')}", user_config: ${sealed}}`,
         );
       });
@@ -248,16 +249,15 @@ describe('production', () => {
       });
     });
 
-    it('an older image ignores .sealed-env, and `:?` makes that a failed boot', async () => {
+    it('dstack 0.5 ignores .sealed-env, and `:?` makes that a failed boot', async () => {
       await vmm.remove('values');
-      vmm.release = '0.6.4';
       await operator.run('mkdir ~/strict && cd ~/strict && echo TOKEN=secret >.env');
       const services = { app: { image: 'busybox', environment: { TOKEN: '${TOKEN:?}' } } };
       production.write('strict/docker-compose.yaml', JSON.stringify({ services }));
       await operator.run(pinImage('busybox'));
-      await init('dstack-0.6.1');
+      await init('dstack-0.5.11');
       await operator.run(`dstack env seal --kms-url ${KMS_URL}`);
-      await expect(deploy('strict', 'dstack-0.6.1', `{sealed_env: "${await hexOf('.sealed-env')}"}`)).rejects.toThrow(
+      await expect(deploy('strict', 'dstack-0.5.11', `{sealed_env: "${await hexOf('.sealed-env')}"}`)).rejects.toThrow(
         'required variable TOKEN is missing a value',
       );
     });

@@ -93,10 +93,10 @@ describe('host maintenance', () => {
   });
 
   it('an application gets its key', async () => {
-    const { hash } = OS_IMAGES['dstack-0.6.4'];
+    const { hash } = OS_IMAGES['dstack-0.6.9'];
     const machine = {
       name: 'app',
-      image: 'dstack-0.6.4',
+      image: 'dstack-0.6.9',
       vcpu: 2,
       memory: 2048,
       kms_urls: NAMES.map((one) => urlOf(one)),
@@ -233,7 +233,7 @@ describe('host maintenance', () => {
     const rows = [
       [{ qemu: '10.0.0' }, {}],
       [{ name: 'another' }, {}],
-      [{}, { image: 'dstack-0.6.1' }],
+      [{}, { image: 'own-0.6.9' }],
       [{}, { vcpu: 2 }],
       [{}, { memory: 8192 }],
     ];

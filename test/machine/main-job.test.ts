@@ -75,7 +75,7 @@ describe('the main job', () => {
 
   it('the Python example starts from its Compose file, and dstack verify accepts it', async () => {
     await production.deployGateway();
-    owner = await production.terminal('~', { '<hash of the OS image>': OS_IMAGES['dstack-0.6.4'].hash });
+    owner = await production.terminal('~', { '<hash of the OS image>': OS_IMAGES['dstack-0.6.9'].hash });
     await owner.follow(DEPLOYING, { to: 'Upgrade' });
     const mounts = `docker inspect --format '{{json .HostConfig.Binds}}' dstack-signer-1`;
     expect(await vmm.guest('signer').run(mounts)).toBe('["/var/run/dstack.sock:/var/run/dstack.sock:rw"]');

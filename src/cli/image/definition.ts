@@ -22,7 +22,7 @@ wrongly.
 
 Examples:
   dstack image measure dstack-0.5.5 --cpus 4 --memory 8G --qemu 9.2.1 --compose app-compose.json
-  dstack image measure dstack-0.6.6 --platform gcp-tdx --json`;
+  dstack image measure dstack-0.6.9 --platform gcp-tdx --json`;
 
 export function imageCommand(): Command {
   const measure = new Command('measure')

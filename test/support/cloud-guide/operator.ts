@@ -73,9 +73,9 @@ export class Operator {
     const { cloud, run } = this;
     await this.follow('Prepare the workstation', 'Create the contracts');
     const digest = await run('skopeo inspect --format {{.Digest}} oci-archive:build/dstack-kms-lean.tar');
-    await cloud.unpackImage('dstack-0.6.6');
+    await cloud.unpackImage('dstack-0.6.9');
     const contract = await cloud.chain.deployKms('epochs');
-    await run(`mkdir -m 700 ~/cloud && cd ~/cloud && mv ~/dstack-0.6.6 . && CONTRACT=${contract}`);
+    await run(`mkdir -m 700 ~/cloud && cd ~/cloud && mv ~/dstack-0.6.9 . && CONTRACT=${contract}`);
     await publishAgentService(cloud.laptop);
     Object.assign(this.#own, {
       '<id of the project>': 'ours',

@@ -12,7 +12,7 @@ policy = "policy.json"
 
 [machine]
 image = "registry.example.com/dstack-kms@sha256:${'d1'.repeat(32)}"
-os_image = "dstack-0.6.4"
+os_image = "dstack-0.6.9"
 key_provider = "${PROVIDER}"
 cpus = 4
 memory = "4G"
@@ -38,9 +38,9 @@ admin = "https://kms-b.example.com:13002"
 export function writeFleet(text: string | Uint8Array = PRODUCTION_FLEET): string {
   const directory = mkdtempSync(join(tmpdir(), 'fleet-'));
   onTestFinished(() => rmSync(directory, { recursive: true }));
-  mkdirSync(join(directory, 'dstack-0.6.4'));
-  for (const [name, content] of Object.entries(OS_IMAGES['dstack-0.6.4'].files))
-    writeFileSync(join(directory, 'dstack-0.6.4', name), content);
+  mkdirSync(join(directory, 'dstack-0.6.9'));
+  for (const [name, content] of Object.entries(OS_IMAGES['dstack-0.6.9'].files))
+    writeFileSync(join(directory, 'dstack-0.6.9', name), content);
   writeFileSync(join(directory, 'policy.json'), '{}');
   writeFileSync(join(directory, 'fleet.toml'), text);
   return join(directory, 'fleet.toml');

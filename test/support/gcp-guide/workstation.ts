@@ -21,7 +21,7 @@ dstack-cloud() { '${process.execPath}' '${ROOT}/test/support/machine/cloud/lapto
 `;
 
 const FLEET_FILE = `gcp = { project = "my-kms", domain = "example.com", allow_from = ["203.0.113.7"] }
-machine = { image = "registry.example.com/dstack-kms@sha256:${'d1'.repeat(32)}", os_image = "dstack-0.6.6" }
+machine = { image = "registry.example.com/dstack-kms@sha256:${'d1'.repeat(32)}", os_image = "dstack-0.6.9" }
 replica = [{ name = "kms-1", zone = "us-central1-a" }]
 
 [settings.core]

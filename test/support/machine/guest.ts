@@ -8,6 +8,7 @@ import { stringify } from 'smol-toml';
 import { configDigestV2 } from '../../../src/attestation/launch/config-id.js';
 import { agentTrustFiles } from './agent-service.js';
 import { GATEWAY_URL } from './gateway.js';
+import { mrConfigDocument } from './guest/formats.js';
 import { GATEWAY_CERTIFICATE, type Launch, LAUNCH_FILE, TO_HOST, TUNNEL_KEY } from './guest/launch.js';
 import { type Host, newHost } from './host.js';
 import { type Additions, Machine, type MachineOptions } from './machine.js';
@@ -23,6 +24,10 @@ const sha256 = (data: Uint8Array | string): Buffer => createHash('sha256').updat
 /** What a host knows about a guest. A change takes effect at the next boot. */
 export interface Deployment extends Shape {
   image: OsImageName;
+  /** Without it, the first that the image has. */
+  readonly platform?: Launch['platform'];
+  /** The app epoch that the host pins. */
+  appEpoch?: number | undefined;
   composeFile: string;
   /** Hex. */
   readonly appId: string;
@@ -96,9 +101,10 @@ export class Guest extends Machine {
   override async boot(): Promise<readonly string[]> {
     const { image: imageName, composeFile, appId, kmsUrls, userConfig, sealed, sharedDisk } = this.deployment;
     const image = OS_IMAGES[imageName];
-    const { written, measured } = vmConfigs(image, this.deployment, this.host.qemu);
-    const { mrConfigId, document } = this.#configId();
-    const { platform, release, agent, hash: imageHash, kernelImage } = image;
+    const platform = this.deployment.platform ?? image.platforms[0];
+    const { written, measured } = vmConfigs(image, platform, this.deployment, this.host.qemu);
+    const { mrConfigId, document } = this.#configId(platform);
+    const { release, agent, hash: imageHash, kernelImage } = image;
     const launch: Launch = {
       platform,
       release,
@@ -162,26 +168,20 @@ export class Guest extends Machine {
   }
 
   /** MRCONFIGID, and the document of its version 3 (notes/attestation.md section 5.5). */
-  #configId(): { readonly mrConfigId: Buffer; readonly document?: string } {
-    const { image, composeFile, appId } = this.deployment;
+  #configId(platform: Launch['platform']): { readonly mrConfigId: Buffer; readonly document?: string } {
+    const { composeFile, appId, appEpoch } = this.deployment;
     const of = (version: number, digest: Uint8Array) => ({
       mrConfigId: Buffer.concat([Buffer.of(version), digest], 48),
     });
-    if (OS_IMAGES[image].platform !== 'tdx') return { mrConfigId: Buffer.alloc(48) };
+    if (platform !== 'tdx') return { mrConfigId: Buffer.alloc(48) };
     const composeHash = sha256(composeFile);
-    const { key_provider, key_provider_id: pin, no_instance_id } = JSON.parse(composeFile) as Record<string, string>;
-    if (!pin) return of(1, composeHash);
+    const { key_provider, key_provider_id: pin = '' } = JSON.parse(composeFile) as Record<string, string>;
+    if (pin === '' && appEpoch === undefined) return of(1, composeHash);
     const ids = { appId: Buffer.from(appId, 'hex'), keyProviderId: Buffer.from(pin, 'hex') };
     const keyProvider = key_provider === 'local' ? 'local-sgx' : 'kms';
     if (this.pinVersion === 2) return of(2, configDigestV2({ composeHash, keyProvider, ...ids }));
-    const document = JSON.stringify({
-      app_id: appId,
-      compose_hash: composeHash.toString('hex'),
-      instance_id: no_instance_id ? undefined : this.instanceId,
-      key_provider,
-      key_provider_id: pin,
-      version: 3,
-    });
+    const instanceId = Buffer.from(this.instanceId, 'hex');
+    const document = mrConfigDocument({ composeFile, appId: ids.appId, instanceId }, appEpoch);
     return { ...of(3, sha256(`dstack-mr-config-v3:\0${document}`)), document };
   }
 

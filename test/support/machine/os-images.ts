@@ -5,7 +5,8 @@ import { hashOf, type ImageFiles, published, SMALL_IMAGE } from '../images/small
 import { kernelImageOf, type Launch } from './guest/launch.js';
 
 /** An OS image as its publisher ships it. Its files are too small to boot, but are measured like real ones. */
-export interface OsImage extends Pick<Launch, 'platform' | 'release' | 'agent' | 'kernelImage'> {
+export interface OsImage extends Pick<Launch, 'release' | 'agent' | 'kernelImage'> {
+  readonly platforms: readonly [Launch['platform'], ...Launch['platform'][]];
   readonly hash: string;
   readonly files: ImageFiles;
 }
@@ -29,40 +30,38 @@ function initrdOf(version: string): ImageFiles {
 
 function tdxImage(version: string, release: Launch['release'], agent: Launch['agent'] = 'upstream'): OsImage {
   const metadata = JSON.parse(new TextDecoder().decode(SMALL_IMAGE['metadata.json'])) as object;
-  const text = JSON.stringify({ ...metadata, version, ...(release === '0.6.4' && { sealed_env: true }) });
-  const files = published({ ...SMALL_IMAGE, ...initrdOf(version), 'metadata.json': Buffer.from(text) });
-  return { platform: 'tdx', release, agent, kernelImage: kernelImageOf(version), hash: hashOf(files), files };
+  const abilities = release === 'tested' && { sealed_env: true, app_epoch_pin: true };
+  const text = JSON.stringify({ ...metadata, version, ...abilities });
+  const build = agent === 'ours' ? `${version}-own` : version;
+  const files = published({ ...SMALL_IMAGE, ...initrdOf(build), 'metadata.json': Buffer.from(text) });
+  return { platforms: ['tdx'], release, agent, kernelImage: kernelImageOf(build), hash: hashOf(files), files };
 }
 
 /** Named after the digest of its kernel image, which the firmware measures. */
-function gcpImage(release: Launch['release']): OsImage {
-  const kernelImage = kernelImageOf(release);
+function gcpImage(version: string, release: Launch['release']): OsImage {
+  const kernelImage = kernelImageOf(version);
   const hash = createHash('sha256').update(kernelImage).digest('hex');
-  return { platform: 'gcp-tdx', release, agent: 'upstream', kernelImage, hash, files: {} };
+  return { platforms: ['gcp-tdx'], release, agent: 'upstream', kernelImage, hash, files: {} };
 }
 
 /** Its checksums list a document for each platform, so it has one hash on all (notes/attestation.md section 5.4). */
 function unifiedImage(version: string): OsImage {
-  const image = tdxImage(version, '0.6.4');
+  const image = tdxImage(version, 'tested');
   const digest = createHash('sha256').update(image.kernelImage).digest();
   const document = record({ version: cborUint(1), uki_auth: cborBytes(digest) });
   const files = published({ ...image.files, 'measurement.gcp.cbor': document });
-  return { ...image, hash: hashOf(files), files };
+  return { ...image, platforms: ['tdx', 'gcp-tdx'], hash: hashOf(files), files };
 }
-
-const UNIFIED = unifiedImage('0.6.6');
 
 export const OS_IMAGES = {
   'dstack-0.5.11': tdxImage('0.5.11', '0.5'),
-  'dstack-0.6.1': tdxImage('0.6.1', '0.6'),
-  'dstack-0.6.4': tdxImage('0.6.4', '0.6.4'),
+  'dstack-0.6.9': unifiedImage('0.6.9'),
   // As docs/guides/os-image.md builds one.
-  'own-0.6.1': tdxImage('0.6.1-own', '0.6', 'ours'),
+  'own-0.5.11': tdxImage('0.5.11', '0.5', 'ours'),
+  'own-0.6.9': tdxImage('0.6.9', 'tested', 'ours'),
   // Despite its name, it is built from upstream's commit 7e0260eb, whose boot flow is that of dstack 0.5.
-  'dstack-cloud-0.6.0': gcpImage('0.5'),
-  'dstack-cloud-0.6.4': gcpImage('0.6.4'),
-  'dstack-0.6.6': { ...UNIFIED, platform: 'gcp-tdx' },
-  'dstack-0.6.6-on-tdx': UNIFIED,
+  'dstack-cloud-0.6.0': gcpImage('0.5', '0.5'),
+  'dstack-cloud-0.6.9': gcpImage('0.6.9', 'tested'),
 } as const satisfies Record<string, OsImage>;
 
 export type OsImageName = keyof typeof OS_IMAGES;
@@ -74,7 +73,12 @@ export interface Shape {
 }
 
 /** The VM configuration that the host writes, and the one that describes what the firmware measures. */
-export function vmConfigs({ platform, release, hash, files }: OsImage, { vcpu, memory }: Shape, qemu: string) {
+export function vmConfigs(
+  { release, hash, files }: OsImage,
+  platform: Launch['platform'],
+  { vcpu, memory }: Shape,
+  qemu: string,
+) {
   if (platform === 'gcp-tdx')
     return { written: JSON.stringify({ spec_version: 2, os_image_hash: hash }), measured: null };
   const base64 = (name: string): string => Buffer.from(files[name] ?? []).toString('base64');

@@ -87,11 +87,11 @@ export class Production {
 
   /** Deploys the gateway from ~/gateway, as an application with a secret that pins the KMS of ~/kms-ca.pem. */
   async deployGateway(): Promise<void> {
-    const { hash } = OS_IMAGES['dstack-0.6.4'];
+    const { hash } = OS_IMAGES['dstack-0.6.9'];
     const services = { gateway: { image: 'busybox', command: ['true'], environment: { TOKEN: '${TOKEN:?}' } } };
     const machine = {
       name: 'gateway',
-      image: 'dstack-0.6.4',
+      image: 'dstack-0.6.9',
       vcpu: 2,
       memory: 2048,
       kms_urls: [KMS_URL],

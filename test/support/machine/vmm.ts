@@ -28,6 +28,8 @@ interface VmRequest {
   readonly encrypted_env?: string;
   readonly sealed_env?: string;
   readonly user_config?: string;
+  readonly app_epoch?: number | null;
+  readonly update_app_epoch?: boolean;
   readonly stopped?: boolean;
 }
 
@@ -55,8 +57,8 @@ export function forward(from: Socket, host: string, port: number): void {
 export class Vmm {
   readonly host: Host;
   readonly url: string;
-  /** Before 0.6.4, `sealed_env` is dropped without an error. From 0.6, a pin takes MRCONFIGID of version 3, on every image. */
-  release: Launch['release'] = '0.6.4';
+  /** That of dstack 0.5 drops `sealed_env` without an error. The other gives a pin MRCONFIGID of version 3, on every image. */
+  release: Launch['release'] = 'tested';
   /** False for a host with `use_mrconfigid` off, which starts no application with a pin. */
   startsPinned = true;
   readonly #vms = new Map<string, Vm>();
@@ -193,6 +195,7 @@ export class Vmm {
       vcpu,
       memory,
       kmsUrls,
+      appEpoch: request.app_epoch ?? undefined,
       userConfig: request.user_config ?? '',
     };
     const guest = new Guest(`vm-${++created}`, { ...deployment, sealed: this.#sealedFiles(request) ?? {} }, this.host);
@@ -221,12 +224,13 @@ export class Vmm {
     if (request.image !== undefined) deployment.image = imageOf(request.image);
     deployment.vcpu = request.vcpu ?? deployment.vcpu;
     deployment.memory = request.memory ?? deployment.memory;
+    if (request.update_app_epoch === true) deployment.appEpoch = request.app_epoch ?? undefined;
     if (request.update_kms_urls === true) deployment.kmsUrls = request.kms_urls ?? [];
     return request.compose_file ? firstAppId(request.compose_file) : '';
   }
 
   #sealedFiles({ encrypted_env: legacy, sealed_env }: VmRequest): Record<string, Buffer> | null {
-    const sealed = this.release === '0.6.4' ? sealed_env : undefined;
+    const sealed = this.release === '0.5' ? undefined : sealed_env;
     if (legacy && sealed) throw new Error('give sealed_env or encrypted_env, not both');
     const hex = sealed || legacy;
     if (!hex) return null;
@@ -241,6 +245,9 @@ export class Vmm {
       (JSON.parse(vm.guest.deployment.composeFile) as Record<string, unknown>)['key_provider_id']
     )
       throw new Error('key provider ID requires MrConfigV3, but use_mrconfigid is disabled');
+    const { appEpoch, image } = vm.guest.deployment;
+    if (appEpoch !== undefined && OS_IMAGES[image].release === '0.5')
+      throw new Error(`image ${image} does not support app epoch pins`);
     vm.guest.pinVersion = this.release === '0.5' ? 2 : 3;
     Object.assign(vm, { status: 'running', progress: 'booting', error: '', isErrorKnown: false });
     const boot = async (): Promise<void> => {

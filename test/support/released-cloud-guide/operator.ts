@@ -12,7 +12,7 @@ import { Rounds } from './rounds.js';
 const RELEASED = `build/releases/${readFileSync('test/vectors/releases/0.7.0/commit.txt', 'utf8').trim()}`;
 const GUIDE = `${RELEASED}/docs/guides/cloud.md`;
 /** That guide refuses its own first KMS on `dstack-cloud-0.6.0`, so every such set-up has a later image. */
-const OS_IMAGE = 'dstack-cloud-0.6.4';
+const OS_IMAGE = 'dstack-cloud-0.6.9';
 const HOLDERS = ['security', 'operations', 'escrow'];
 
 /** Words of a page, with what the reader puts in their place. */

@@ -57,7 +57,7 @@ it('describes a strict KMS that waits in Onboard mode, and measures it as `dstac
     audit: { retentionDays: 400, peers: LATER.peers },
   });
   expect(JSON.parse(read('vm.json'))).toMatchObject({
-    image: 'dstack-0.6.4',
+    image: 'dstack-0.6.9',
     vcpu: 4,
     memory: 4096,
     compose_file: read('app-compose.json'),
@@ -68,7 +68,7 @@ it('describes a strict KMS that waits in Onboard mode, and measures it as `dstac
   });
   const shape = { cpus: '4', memory: '4G', qemu: '9.2.1', keyProviderId: PROVIDER, configId: true };
   const compose = join(machine.folder, 'app-compose.json');
-  const { json } = await measureImage(join(fleet.directory, 'dstack-0.6.4'), {
+  const { json } = await measureImage(join(fleet.directory, 'dstack-0.6.9'), {
     ...shape,
     compose,
     configIdVersion: '3',
@@ -77,12 +77,12 @@ it('describes a strict KMS that waits in Onboard mode, and measures it as `dstac
 });
 
 it.each([
-  ['dstack-0.6.4', 'true', PROVIDER, [{ configIdVersion: '3' }, { configIdVersion: '2' }]],
+  ['dstack-0.6.9', 'true', PROVIDER, [{ configIdVersion: '3' }, { configIdVersion: '2' }]],
   ['dstack-0.5.11', 'true', undefined, [{ configIdVersion: '1' }]],
-  ['dstack-0.6.4', 'false', undefined, [{ configId: false }]],
+  ['dstack-0.6.9', 'false', undefined, [{ configId: false }]],
 ] as const)('pins the key provider where it can: %s with config_id = %s', async (image, configId, pin, hosts) => {
   const { fleet, a, read } = open(writeFleet(PRODUCTION_FLEET.replace('cpus', `config_id = ${configId}\ncpus`)));
-  const folder = join(fleet.directory, 'dstack-0.6.4');
+  const folder = join(fleet.directory, 'dstack-0.6.9');
   for (const [name, content] of Object.entries(OS_IMAGES[image].files)) writeFileSync(join(folder, name), content);
   const machine = await describeMachine(fleet, a, FIRST);
   expect(JSON.parse(read('app-compose.json')).key_provider_id).toBe(pin);
@@ -121,7 +121,7 @@ it('measures a machine on an AMD host, which gets the minimum firmware with its 
   const { fleet, a, read } = open(file);
   const { measurement, folder } = await describeMachine(fleet, a, FIRST);
   const options = { cpus: '4', memory: '4G', configId: true, compose: join(folder, 'app-compose.json') };
-  const { json } = await measureImage(join(fleet.directory, 'dstack-0.6.4'), { ...options, platform: 'sev-snp' });
+  const { json } = await measureImage(join(fleet.directory, 'dstack-0.6.9'), { ...options, platform: 'sev-snp' });
   expect(measurement).toBe(json.sev_snp?.mr_aggregated);
   expect(JSON.parse(read('app-compose.json'))).toMatchObject({ key_provider: 'sev-snp' });
   expect(read('app-compose.json')).not.toContain('key_provider_id');
@@ -267,7 +267,7 @@ it('describes no machine with a CA file that has no certificate, or with a devel
   await expect(describeMachine(fleet, { ...a, shape: { ...a.shape, extra_ca: 'policy.json' } }, FIRST)).rejects.toEqual(
     refusedWith('USAGE', 'policy.json has no certificate in PEM'),
   );
-  const image = join(fleet.directory, 'dstack-0.6.4');
+  const image = join(fleet.directory, 'dstack-0.6.9');
   const metadata = { ...JSON.parse(readFileSync(join(image, 'metadata.json'), 'utf8')), is_dev: true };
   const files = published({ ...SMALL_IMAGE, 'metadata.json': Buffer.from(JSON.stringify(metadata)) });
   for (const [name, content] of Object.entries(files)) writeFileSync(join(image, name), content);

@@ -32,7 +32,7 @@ it('bars a retired machine', async () => {
 
 it('does not fall back on the record where the OS image is missing', async () => {
   const { fleet, measurement } = await described();
-  rmSync(join(fleet.directory, 'dstack-0.6.4'), { recursive: true });
+  rmSync(join(fleet.directory, 'dstack-0.6.9'), { recursive: true });
   expect(await new FolderProofs(fleet).kms(measurement)).toEqual({
     doubts: [expect.stringContaining('It is recorded as the KMS kms-a, but')],
   });

@@ -28,7 +28,7 @@ delay = "48h"
 
 [machine]
 image = "registry.example.com/dstack-kms@sha256:${'d1'.repeat(32)}"
-os_image = "dstack-0.6.6"
+os_image = "dstack-0.6.9"
 
 [settings.core]
 auth_api.type = "chain"

@@ -28,7 +28,7 @@ export interface StaticAddress {
 }
 
 function gcpImage(name: string): OsImageName {
-  if (!Object.hasOwn(OS_IMAGES, name) || OS_IMAGES[name as OsImageName].platform !== 'gcp-tdx')
+  if (!Object.hasOwn(OS_IMAGES, name) || !OS_IMAGES[name as OsImageName].platforms.includes('gcp-tdx'))
     throw new Error(`there is no image ${name.slice(0, 64)} for Google Cloud`);
   return name as OsImageName;
 }

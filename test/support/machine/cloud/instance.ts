@@ -54,7 +54,7 @@ export class Instance {
     const appId = (JSON.parse(String(sharedDisk['.instance_info'])) as { app_id: string }).app_id;
     this.#composeFile = (JSON.parse(composeFile) as { docker_compose_file: string }).docker_compose_file;
     const deployment = { image, vcpu: 4, memory: 16_384, composeFile, appId, kmsUrls: [], userConfig: '', sealed: {} };
-    this.guest = new Guest(name, { ...deployment, sharedDisk }, host, {
+    this.guest = new Guest(name, { ...deployment, platform: 'gcp-tdx', sharedDisk }, host, {
       isUnnamed,
       mounts: { '/opt/test/firewall': { source: this.#firewall } },
       files: {

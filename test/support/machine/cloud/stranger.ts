@@ -1,17 +1,9 @@
 import { callAgent, IMAGE_SOCKET } from '../agent-service.js';
 import { Guest } from '../guest.js';
 import { newHost } from '../host.js';
-import { OS_IMAGES, type OsImageName } from '../os-images.js';
+import { OS_IMAGES } from '../os-images.js';
 import type { KeyResult } from './enclaves.js';
 import type { Instance } from './instance.js';
-
-function sameImageOnTdx(image: OsImageName): OsImageName {
-  const [name] =
-    Object.entries(OS_IMAGES).find(([, { platform, hash }]) => platform === 'tdx' && hash === OS_IMAGES[image].hash) ??
-    [];
-  if (name === undefined) throw new Error(`${image} boots only on Google Cloud`);
-  return name as OsImageName;
-}
 
 /**
  * Boots the application of an instance once on a TDX host outside the project. The host takes the files of the shared
@@ -23,11 +15,13 @@ export async function keyOnStrangersHost(
   files: Readonly<Record<string, string>>,
   path: string,
 ): Promise<KeyResult> {
-  const { sharedDisk = {}, image, ...deployment } = instance.guest.deployment;
+  const { sharedDisk = {}, ...deployment } = instance.guest.deployment;
+  if (!OS_IMAGES[deployment.image].platforms.includes('tdx'))
+    throw new Error(`${deployment.image} boots only on Google Cloud`);
   const { '.sys-config.json': system, '.user-config': userConfig = '', '.encrypted-env': variables } = sharedDisk;
   const copy = {
     ...deployment,
-    image: sameImageOnTdx(image),
+    platform: 'tdx' as const,
     kmsUrls: (JSON.parse(String(system)) as { kms_urls: string[] }).kms_urls,
     userConfig: String(userConfig),
     sealed: variables === undefined ? {} : { '.encrypted-env': variables },

@@ -3,7 +3,9 @@
 import { execFileSync } from 'node:child_process';
 import { createHash } from 'node:crypto';
 import { copyFileSync, existsSync, mkdirSync, readFileSync, statSync, symlinkSync, writeFileSync } from 'node:fs';
+import { isDeepStrictEqual } from 'node:util';
 import { deviceEvidence } from '../../../../src/attester/device-evidence.js';
+import { type AppCompose, type BootEvent, eventsBeforeDisk, eventsBeforeKeys } from './formats.js';
 import { type Epochs, epochsOf, fromKms, keysAt, type ProvidedKeys } from './kms.js';
 import { readLaunch, TO_HOST } from './launch.js';
 import { register } from './registration.js';
@@ -15,18 +17,8 @@ const FROM_HOST = '/mnt/host-shared';
 const DISK = '/mnt/disk';
 const KIB = 1024;
 
-interface AppCompose {
-  readonly docker_compose_file: string;
-  readonly key_provider?: string;
-  readonly key_provider_id?: string;
-  readonly gateway_enabled?: boolean;
-  readonly no_instance_id?: boolean;
-  readonly allowed_envs?: readonly string[];
-  readonly storage_fs?: string;
-}
-
 const { release, agent, mrConfigId } = readLaunch();
-const knowsEpochs = release === '0.6.4';
+const knowsEpochs = release !== '0.5';
 const sha256 = (data: Uint8Array | string): Buffer => createHash('sha256').update(data).digest();
 const bytes = (hex: unknown): Buffer => Buffer.from(String(hex ?? ''), 'hex');
 
@@ -56,15 +48,21 @@ function verifyPin({ provider }: ProvidedKeys, pin = ''): void {
   throw new Error(mrConfigId.startsWith('02') ? 'Invalid mr_config_id' : 'Unexpected key provider id');
 }
 
-/** Like LUKS, the disk opens only with the key of its slot. A flow with epochs records them in a token, and replaces the slot. */
+/**
+ * Like LUKS, the disk opens only with the key of its slot. A flow with epochs records them in a token. It replaces the
+ * slot of earlier epochs only if the Compose file allows that.
+ */
 async function openDisk(keys: ProvidedKeys): Promise<void> {
   const header = `${DISK}/header`;
   const slotOf = (file: ProvidedKeys['file']): string => sha256(bytes(file['disk_crypt_key'])).toString('hex');
   if (existsSync(header)) {
     const { slot, token } = JSON.parse(readFileSync(header, 'utf8')) as { slot: string; token?: Epochs };
     if (token !== undefined && !knowsEpochs) throw new Error('the header of the data disk has an unknown token');
-    if (slot !== slotOf(await keysAt(epochsOf(token ?? {}), keys, evidence)))
-      throw new Error('Failed to open encrypted data disk');
+    const recorded = epochsOf(token ?? {});
+    const mayMigrate = compose.requirements?.unsafe_allow_disk_migration === true;
+    if (keys.epochs !== undefined && !isDeepStrictEqual(recorded, keys.epochs) && !mayMigrate)
+      throw new Error(`failed to migrate the data disk key: the disk is at the epochs ${JSON.stringify(recorded)}`);
+    if (slot !== slotOf(await keysAt(recorded, keys, evidence))) throw new Error('Failed to open encrypted data disk');
   }
   writeFileSync(header, JSON.stringify({ slot: slotOf(keys.file), token: keys.epochs }));
   for (const place of ['', '/var/lib/docker', '/var/lib/containerd']) {
@@ -94,7 +92,8 @@ async function unseal(keys: ProvidedKeys, allowed: readonly string[]): Promise<R
 }
 
 async function keysFrom(provider = ''): Promise<ProvidedKeys> {
-  if (provider === 'kms') return fromKms(evidence, knowsEpochs);
+  const { app_epoch: pin } = JSON.parse(mrConfig || '{}') as { app_epoch?: number };
+  if (provider === 'kms') return fromKms(evidence, knowsEpochs, pin);
   const from = { local: fromLocalProvider, tpm: fromTpm }[provider];
   if (from === undefined) throw new Error('this stand-in has no such key provider');
   return from((await evidence.attest(new Uint8Array(64))).platform);
@@ -114,26 +113,19 @@ const instanceId = sha256(Buffer.concat([bytes(instance['instance_id_seed']), gi
 mkdirSync('/run/log/dstack', { recursive: true });
 writeFileSync('/run/log/dstack/runtime_event_version', '1');
 const evidence = await deviceEvidence({ vmConfig, mrConfig, appId: null, environment: {} });
-const measure = async (name: string, payload: Uint8Array | string = ''): Promise<void> =>
-  evidence.emitEvent?.(name, Buffer.from(payload));
+async function measure(events: readonly BootEvent[]): Promise<void> {
+  for (const [name, payload = ''] of events) await evidence.emitEvent?.(name, Buffer.from(payload));
+}
 
-await measure('system-preparing');
-await measure('app-id', appId);
-await measure('compose-hash', composeHash);
-if (release !== '0.5') await measure('gpu-policy-hash', sha256('{}'));
-await measure('instance-id', compose.no_instance_id === true ? '' : instanceId);
-await measure('boot-mr-done');
-
+if (compose.requirements !== undefined && knowsEpochs && Number(compose.manifest_version) < 3)
+  throw new Error('requirements requires manifest_version >= 3');
+await measure(eventsBeforeKeys(release, { composeFile: String(shared('app-compose.json')), appId, instanceId }));
 const keys = await keysFrom(compose.key_provider);
-if (release === '0.5' && keys.mrKms !== undefined) await measure('mr-kms', keys.mrKms);
-if (keys.osImageHash !== undefined) await measure('os-image-hash', bytes(keys.osImageHash));
 verifyPin(keys, compose.key_provider_id);
-await measure('key-provider', JSON.stringify(keys.provider));
+await measure(eventsBeforeDisk(release, keys, compose.storage_fs));
 writeFileSync(`${SHARED}/.appkeys.json`, JSON.stringify(keys.file));
-await measure('storage-fs', compose.storage_fs ?? 'zfs');
-if (release !== '0.5') await measure('storage-encrypted', '1');
 await openDisk(keys);
-await measure('system-ready');
+await measure([['system-ready']]);
 
 const values = await unseal(keys, compose.allowed_envs ?? []);
 writeFileSync(`${SHARED}/.decrypted-env`, environmentFile(values));
@@ -141,7 +133,7 @@ writeFileSync(`${SHARED}/.decrypted-env.json`, JSON.stringify(values));
 symlinkSync('.host-shared/app-compose.json', '/dstack/app-compose.json');
 symlinkSync('.host-shared/.user-config', '/dstack/user_config');
 mkdirSync('/run/dstack');
-const simulator = agent === 'upstream' ? { upstream_release: release } : {};
+const simulator = agent === 'upstream' ? { upstream_release: knowsEpochs ? '0.6.4' : '0.5' } : {};
 const core = { data_disks: ['/', '/dstack/persistent'], simulator };
 writeFileSync('/dstack/agent.json', JSON.stringify({ default: { core } }));
 writeFileSync('/dstack/docker-compose.yaml', `${compose.docker_compose_file}\n`);

@@ -5,6 +5,7 @@ import type { EvidenceSource } from '../../../../src/attestation/evidence/eviden
 import { unverifiedAppInfo } from '../../../../src/attestation/evidence/measurements.js';
 import { decodeSentEvidence, evidenceInCertificate } from '../../../../src/attestation/ra-tls/sent-evidence.js';
 import { makeClientCertificate } from '../../../../src/client/temp-ca-certificate.js';
+import { keyRequestFields } from './formats.js';
 import { atFirstOf, call, type Tls } from './prpc.js';
 import { sharedJson, sysConfig } from './shared-files.js';
 import { extensionOf } from './webpki.js';
@@ -24,7 +25,7 @@ export interface ProvidedKeys {
   readonly osImageHash?: string;
   /** The measurement in the KMS's certificate, if that has evidence. */
   readonly mrKms?: Uint8Array;
-  /** Only from a KMS, and only from dstack 0.6.4. */
+  /** Only from a KMS, and not in dstack 0.5. */
   readonly epochs?: Epochs;
 }
 
@@ -52,8 +53,8 @@ async function identity(evidence: EvidenceSource, { tmp_ca_cert, tmp_ca_key = ''
   return { key, cert };
 }
 
-async function getAppKey(url: string, tls: Tls, epochs?: Epochs) {
-  const message = { api_version: 1, vm_config: sysConfig().vm_config, ...epochs };
+async function getAppKey(url: string, tls: Tls, fields: object = {}) {
+  const message = { api_version: 1, vm_config: sysConfig().vm_config, ...fields };
   const result = await call<Keys>(`${url}/GetAppKey`, message, tls);
   const usage = extensionOf(result.server, 'specialUsage').toString();
   if (usage !== 'kms:rpc') throw new Error(`Invalid server cert usage: ${usage}`);
@@ -83,18 +84,21 @@ async function withoutEpochs(url: string, evidence: EvidenceSource): Promise<Pro
 }
 
 /** The root comes with the keys, and must itself have signed the KMS's certificate. */
-async function withEpochs(url: string, evidence: EvidenceSource): Promise<ProvidedKeys> {
-  const { answer, server } = await getAppKey(url, await identity(evidence));
+async function withEpochs(url: string, evidence: EvidenceSource, pin?: number): Promise<ProvidedKeys> {
+  const { answer, server } = await getAppKey(url, await identity(evidence), keyRequestFields({ app_epoch: pin }));
   const anchor = String(answer['ca_cert']);
   if (!server.verify(new X509Certificate(anchor).publicKey))
     throw new Error('ca_cert did not sign the TLS certificate');
   const epochs = epochsOf(answer);
+  if (pin !== undefined && epochs.app_epoch !== pin) throw new Error('the KMS answered with another app epoch');
   return { ...provided(answer, anchor, { url, ...epochs }, 'sealed_env_key'), epochs };
 }
 
-export function fromKms(evidence: EvidenceSource, knowsEpochs: boolean): Promise<ProvidedKeys> {
-  const ask = knowsEpochs ? withEpochs : withoutEpochs;
-  return atFirstOf(sysConfig().kms_urls, 'Failed to get app keys from KMS', (url) => ask(url, evidence));
+/** @param pin the app epoch that the host has put into `mr_config` */
+export function fromKms(evidence: EvidenceSource, knowsEpochs: boolean, pin?: number): Promise<ProvidedKeys> {
+  return atFirstOf(sysConfig().kms_urls, 'Failed to get app keys from KMS', (url) =>
+    knowsEpochs ? withEpochs(url, evidence, pin) : withoutEpochs(url, evidence),
+  );
 }
 
 /** Every later call goes to the address that gave the keys, and trusts only the root of the boot. */
@@ -115,7 +119,7 @@ export async function keysAt(
   if (recorded.root_epoch > epochs.root_epoch || recorded.app_epoch > epochs.app_epoch)
     throw new Error(`the recorded epochs ${JSON.stringify(recorded)} are above those of the KMS`);
   const { url, tls } = await kmsOfBoot(evidence);
-  const { answer } = await getAppKey(url, tls, recorded);
+  const { answer } = await getAppKey(url, tls, keyRequestFields(recorded));
   if (!isRecorded(epochsOf(answer))) throw new Error('the KMS answered with other epochs');
   return answer;
 }

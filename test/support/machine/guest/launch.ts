@@ -25,8 +25,8 @@ export interface Launch {
   readonly vtpm: string;
   /** How often Google had changed its firmware before this boot. */
   readonly firmware: number;
-  /** Whose boot flow runs: that of dstack 0.5, of 0.6.0 to 0.6.3, or of 0.6.4 and later. */
-  readonly release: '0.5' | '0.6' | '0.6.4';
+  /** Whose boot flow runs: that of dstack 0.5, or of the release that `npm test -- upstream` has recorded. */
+  readonly release: '0.5' | 'tested';
   /** The image has this guest agent. For `upstream`, ours stands in with only the calls of that release. */
   readonly agent: 'upstream' | 'ours';
 }
