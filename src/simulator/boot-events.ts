@@ -1,3 +1,4 @@
+import { appEpochPayload } from '../attestation/evidence/app-epoch.js';
 import type { MeasuredProvider } from '../attestation/key-providers.js';
 import type { RuntimeEvent } from '../attestation/evidence/attestation.js';
 
@@ -11,6 +12,8 @@ export interface DevelopmentApp {
   readonly instanceId: Uint8Array;
   /** Source of the keys; null while provisioning has not reached that step, which emits the later events itself. */
   readonly keyProvider: { readonly name: MeasuredProvider; readonly id: string } | null;
+  /** Measured after the key provider, and on SEV-SNP at launch; missing for a guest that measures none. */
+  readonly appEpoch?: number | undefined;
   /** e.g. `zfs`; read only when there is a key provider. */
   readonly storageFs: string;
   /** Payload of the event `gpu-attestation`; missing on a machine without GPUs. */
@@ -37,7 +40,9 @@ export function bootEvents(app: DevelopmentApp, version: 1 | 2): RuntimeEvent[] 
   ];
   if (app.keyProvider !== null) {
     const { name, id } = app.keyProvider;
-    list.push(['key-provider', JSON.stringify({ name, id })], ['storage-fs', app.storageFs], ['system-ready', '']);
+    list.push(['key-provider', JSON.stringify({ name, id })]);
+    if (app.appEpoch !== undefined) list.push(['app-epoch', appEpochPayload(app.appEpoch)]);
+    list.push(['storage-fs', app.storageFs], ['system-ready', '']);
   }
   return list.map(([event, payload]) => ({
     event,

@@ -15,7 +15,7 @@ export type MachineName = 'tdx' | 'gcp-tdx' | 'nitro-enclave' | 'nitro-tpm' | 's
 /** An application on a machine at the start of provisioning. */
 export interface MachineInputs
   extends
-    Pick<DevelopmentApp, 'appId' | 'composeHash' | 'instanceId' | 'gpuEvent'>,
+    Pick<DevelopmentApp, 'appId' | 'composeHash' | 'instanceId' | 'gpuEvent' | 'appEpoch'>,
     Pick<DevelopmentTdxOptions, 'seed' | 'clock' | 'tdxQuoteFormat'> {
   /** OS image hash from the VM configuration, 32 bytes; on a Nitro Enclave, the value its PCRs are derived from. */
   readonly imageHash: Uint8Array;
@@ -47,7 +47,7 @@ function evidenceOf(
   name: MachineName,
   inputs: MachineInputs,
 ): EvidenceSource & (Pick<Machine, 'roots'> | { readonly root: Uint8Array }) {
-  const { imageHash, appId, composeHash, instanceId, gpuEvent, keyProvider, snpReportVersion } = inputs;
+  const { imageHash, appId, composeHash, instanceId, gpuEvent, keyProvider, appEpoch, snpReportVersion } = inputs;
   // Later events are emitted as provisioning proceeds, so the first ones have no key provider.
   const app = { appId, composeHash, instanceId, gpuEvent, keyProvider: null, storageFs: '' };
   const vmConfig = inputs.vmConfig === '' ? null : inputs.vmConfig;
@@ -62,6 +62,10 @@ function evidenceOf(
     case 'nitro-tpm':
       return createDevelopmentNitroTpm(booting);
     case 'sev-snp':
-      return createDevelopmentSnp({ ...booting, reportVersion: snpReportVersion, app: { ...app, keyProvider } });
+      return createDevelopmentSnp({
+        ...booting,
+        reportVersion: snpReportVersion,
+        app: { ...app, keyProvider, appEpoch },
+      });
   }
 }

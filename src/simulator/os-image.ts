@@ -1,4 +1,5 @@
 import { commandLineDigest } from '../attestation/launch/command-line.js';
+import { launchFeatures } from '../attestation/launch/snp-launch.js';
 import { sha384 } from '../attestation/launch/sha384.js';
 import { sha256 } from '../lib/crypto/sha256.js';
 import { cborArray, cborBytes, type CborItem, cborMap, cborText, cborUint } from '../lib/encoding/cbor-write.js';
@@ -30,8 +31,15 @@ const SNP_SECTIONS = [
   [0x81_0000, 0x1000, 16],
 ] as const;
 
-/** @param image distinguishes the image from others, 32 bytes */
-export function developmentOsImage(image: Uint8Array, version: TdxDocumentVersion = 4): DevelopmentOsImage {
+/**
+ * @param image distinguishes the image from others, 32 bytes
+ * @param hasSecureTsc true if its SEV-SNP host launches it with Secure TSC
+ */
+export function developmentOsImage(
+  image: Uint8Array,
+  version: TdxDocumentVersion = 4,
+  hasSecureTsc = false,
+): DevelopmentOsImage {
   const [tdx, snp] = [tdxDocument(image, version), snpDocument(image)];
   const checksums = Buffer.from(
     `${hex(sha256(tdx))}  measurement.tdx.cbor\n${hex(sha256(snp))}  measurement.snp.cbor\n`,
@@ -47,7 +55,7 @@ export function developmentOsImage(image: Uint8Array, version: TdxDocumentVersio
         ...published(checksums, snp),
         vcpus: 1,
         vcpu_type: 'EPYC-v4',
-        guest_features: 1,
+        guest_features: launchFeatures(hasSecureTsc),
       }),
     },
   };

@@ -36,7 +36,7 @@ export const POLICY = [
   },
   {
     codes: ['SNP_FEATURES_NOT_ALLOWED'],
-    text: 'The guest has SEV features, such as DebugSwap, that expose it to its host. Launch it again with `guest_features` 1',
+    text: 'The guest has SEV features, such as DebugSwap, that expose it to its host. Launch it again with `guest_features` 1, or 0x201 for Secure TSC',
   },
   {
     codes: ['MEASUREMENT_NOT_LISTED'],

@@ -11,6 +11,7 @@ export const BOOT_EVENT_NAMES = [
   'mr-kms',
   'os-image-hash',
   'key-provider',
+  'app-epoch',
   'storage-fs',
   'storage-encrypted',
   'system-ready',

@@ -117,6 +117,8 @@ const BOOT_EVENTS: Table<Record<BootEventName, unknown>> = {
   'os-image-hash': RUNTIME_ONLY,
   // The host knows the disk of a twin that uses the host's own KMS, or no encryption.
   'key-provider': BOOT_EVENT,
+  // The host knows the disk of a twin that it has pinned to a compromised epoch.
+  'app-epoch': BOOT_EVENT,
   'storage-fs': RUNTIME_ONLY,
   'storage-encrypted': BOOT_EVENT,
   'system-ready': 'has no payload',

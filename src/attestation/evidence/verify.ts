@@ -20,6 +20,7 @@ import { type Pcrs, quotedPcr } from '../tpm/pcrs.js';
 import { verifyTpmQuote } from '../tpm/verify.js';
 import type { SnpInputs, SnpOptions } from '../sev-snp/verify.js';
 import type { TrustRoots } from '../trust-roots.js';
+import { measuredAppEpoch } from './app-epoch.js';
 import type { Attestation, PlatformEvidence, StackEvidence } from './attestation.js';
 import { assertUnderRoot, checkQuoteSignatures } from '../dcap/quote-signatures.js';
 import type { VerifiedAttestation } from './verified.js';
@@ -51,8 +52,15 @@ export async function verifyAttestation(
   attestation: Attestation,
   options: VerifyOptions,
 ): Promise<VerifiedAttestation> {
-  const { platform, stack } = attestation;
-  checkPodPayload(stack);
+  checkPodPayload(attestation.stack);
+  const verified = await verifyPlatform(attestation, options);
+  // Throws if the log is ambiguous about the epoch, so that no later reader has to choose.
+  measuredAppEpoch(verified);
+  return verified;
+}
+
+async function verifyPlatform(attestation: Attestation, options: VerifyOptions): Promise<VerifiedAttestation> {
+  const { platform } = attestation;
   switch (platform.kind) {
     case 'tdx':
       return verifyTdx(attestation, platform, options);

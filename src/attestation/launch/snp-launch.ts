@@ -13,6 +13,7 @@ import { parseSnpMeasurement, type SnpMachine } from './snp-document.js';
 /** Bits of SEV_FEATURES in the VMSA. */
 const SNP_ACTIVE = 0x01;
 const DEBUG_SWAP = 0x20;
+const SECURE_TSC = 0x200;
 
 /** By image hash and document, on which alone they depend. A document has a few thousand characters. */
 const launches = new BoundedMap<{ readonly digest: Uint8Array; readonly machine: SnpMachine }>({
@@ -44,14 +45,21 @@ export function checkSnpLaunch(
 }
 
 /**
- * The host chooses the features, so a digest that is consistent with them does not make them safe.
+ * The host chooses the features, so a digest that is consistent with them does not make them safe. Secure TSC only takes
+ * the guest's clock away from the host.
  * @throws AppraisalError SNP_FEATURES_NOT_ALLOWED
  */
 export function assertAllowedFeatures({ features }: SnpMachine): void {
-  if (features === SNP_ACTIVE) return;
+  if (features === launchFeatures(false) || features === launchFeatures(true)) return;
   const found = `0x${features.toString(16)}${(features & DEBUG_SWAP) === 0 ? '' : ', with DebugSwap'}`;
-  throw new AppraisalError('SNP_FEATURES_NOT_ALLOWED', `guest_features is ${found}; only 0x1 (SNPActive) is allowed`);
+  throw new AppraisalError(
+    'SNP_FEATURES_NOT_ALLOWED',
+    `guest_features is ${found}; only 0x1 (SNPActive) and 0x201 (with Secure TSC) are allowed`,
+  );
 }
+
+/** `guest_features` of a guest with or without Secure TSC. */
+export const launchFeatures = (hasSecureTsc: boolean): number => SNP_ACTIVE | (hasSecureTsc ? SECURE_TSC : 0);
 
 /** A text of the configuration, or of the one within it. */
 function member(outer: JsonFields, name: string): string {

@@ -12,7 +12,13 @@ const NAME = 'malformed mr_config';
 const VERSION = 3;
 const MAX_CHARACTERS = 65_536;
 const MAX_PROVIDER_ID_BYTES = 4096;
+const MAX_EPOCH = 0xffff_ffff;
+/**
+ * This list is closed on purpose. Each member is an order from the host that the guest obeys and that no policy sees, so
+ * a new one is a new ability of hosts. `app_epoch`, for example, lets a host choose which keys a machine boots with.
+ */
 const KEYS: ReadonlySet<string> = new Set([
+  'app_epoch',
   'app_id',
   'compose_hash',
   'gpu_policy_hash',
@@ -27,6 +33,8 @@ const KEYS: ReadonlySet<string> = new Set([
  * The document whose hash is HOST_DATA (notes/attestation.md section 5.5). Byte fields are empty where it omits them.
  */
 export interface MrConfig {
+  /** The app epoch whose keys the guest must request at boot; null when the host pins none. */
+  readonly appEpoch: number | null;
   /** 20 bytes. */
   readonly appId: Uint8Array;
   /** 32 bytes. */
@@ -51,8 +59,9 @@ export function mrConfigHostData(document: string): Uint8Array {
  * @param gpuPolicyHash for a guest with GPUs
  */
 export function mrConfigText(config: MrConfig, gpuPolicyHash: Uint8Array | null = null): string {
-  const { appId, composeHash, instanceId, initScriptHashes: scripts, keyProvider, keyProviderId } = config;
+  const { appEpoch, appId, composeHash, instanceId, initScriptHashes: scripts, keyProvider, keyProviderId } = config;
   return JSON.stringify({
+    ...(appEpoch === null ? {} : { app_epoch: appEpoch }),
     app_id: hex(appId),
     compose_hash: hex(composeHash),
     ...(gpuPolicyHash === null ? {} : { gpu_policy_hash: hex(gpuPolicyHash) }),
@@ -70,7 +79,7 @@ export function mrConfigText(config: MrConfig, gpuPolicyHash: Uint8Array | null 
  */
 export function parseMrConfig(document: string): MrConfig & { readonly gpuPolicyHash: Uint8Array } {
   const fields = JsonFields.parse(document, NAME, MAX_CHARACTERS, malformed);
-  checkKeys(document);
+  checkKeys(document, fields);
   const version = fields.value('version');
   if (typeof version !== 'number') throw fields.refusal('version', 'is missing or not a number');
   if (version !== VERSION)
@@ -80,6 +89,7 @@ export function parseMrConfig(document: string): MrConfig & { readonly gpuPolicy
   const composeHash = optionalHex(fields, 'compose_hash', 32);
   if (composeHash.length === 0) throw fields.refusal('compose_hash', 'is missing');
   return {
+    appEpoch: fields.has('app_epoch') ? fields.integer('app_epoch', MAX_EPOCH) : null,
     appId: optionalHex(fields, 'app_id', 20),
     composeHash,
     gpuPolicyHash,
@@ -98,10 +108,10 @@ export function keyProviderInfoOf({ keyProvider, keyProviderId }: MrConfig): Uin
   return Uint8Array.from(Buffer.from(JSON.stringify({ name: keyProvider, id: hex(keyProviderId) }), 'utf8'));
 }
 
-function checkKeys(document: string): void {
+function checkKeys(document: string, fields: JsonFields): void {
   const keys = keysOf(document);
   if (new Set(keys).size !== keys.length) throw malformed(`${NAME}: a key appears twice`);
-  const unknown = keys.find((key) => !KEYS.has(key));
+  const unknown = fields.keys.find((key) => !KEYS.has(key));
   if (unknown !== undefined) throw malformed(`${NAME}: the key ${shortQuote(unknown)} is unknown`);
 }
 

@@ -1,5 +1,6 @@
 import { hex } from '../../lib/encoding/hex.js';
 import type { QuoteVerdict } from '../dcap/verify-quote.js';
+import { measuredAppEpoch } from '../evidence/app-epoch.js';
 import { measuresEvents } from '../evidence/measured-events.js';
 import { appInfo, nitroImageHash } from '../evidence/measurements.js';
 import type { AppInfo } from '../../lib/x509/app-info-extension.js';
@@ -100,6 +101,7 @@ export function attestationClaims(
     reportData: hex(verified.reportData),
     appInfo: signedAppInfo(verified, info),
     appInfoBootTime: signedAppInfo(verified, appInfo(verified, { view: 'boot-time' })),
+    appEpoch: measuredAppEpoch(verified),
     ...(measuresEvents(verified) ? { runtimeEvents: events } : {}),
     ...(verified.platform.kind === 'sev-snp' ? { revocation: revocationOf(verified.platform.revocationChecked) } : {}),
     ...(verified.platform.kind === 'gcp-tdx' ? { gcpProject: verified.platform.tpm.gcpProject } : {}),

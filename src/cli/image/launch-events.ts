@@ -72,6 +72,7 @@ function payloadsOf({
       hasId && keyProviderId.length === 0
         ? { unknown: 'running machines measure their key provider: give its id with --key-provider-id' }
         : [JSON.stringify({ name: compose.keyProvider, id: hasId ? hex(keyProviderId) : '' })],
+    'app-epoch': { unknown: 'running machines measure their app epoch' },
     'storage-fs': [compose.storage],
     // "0" takes a kernel command line that turns encryption off. No value for a policy should allow that.
     'storage-encrypted': ['1'],

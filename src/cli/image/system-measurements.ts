@@ -72,7 +72,7 @@ function hostData({ compose, appId, hasGpus }: Launch): Uint8Array {
   const instanceId = new Uint8Array();
   return mrConfigHostData(
     mrConfigText(
-      { appId, composeHash, instanceId, initScriptHashes, keyProvider, keyProviderId },
+      { appEpoch: null, appId, composeHash, instanceId, initScriptHashes, keyProvider, keyProviderId },
       hasGpus ? compose.gpuPolicyHash : null,
     ),
   );

@@ -8,7 +8,7 @@ const RFC3339 = /^\d{4}-\d{2}-\d{2}T\d{2}:\d{2}:\d{2}(?:\.\d{1,9})?(?:Z|[+-]\d{2
 
 /**
  * Strict access to the fields of a JSON object: a wrong type, range or length is an error that names the field; unknown
- * fields are ignored.
+ * fields are ignored. A field that is null counts as absent, because Rust programs write an unset field that way.
  */
 export class JsonFields {
   readonly #object: Readonly<Record<string, unknown>>;
@@ -50,11 +50,11 @@ export class JsonFields {
 
   /** Names of the fields present. */
   get keys(): readonly string[] {
-    return Object.keys(this.#object);
+    return Object.keys(this.#object).filter((key) => this.has(key));
   }
 
   has(key: string): boolean {
-    return Object.hasOwn(this.#object, key);
+    return (this.value(key) ?? null) !== null;
   }
 
   /** The value as it is; undefined when the field is missing. */
@@ -64,13 +64,13 @@ export class JsonFields {
 
   string(key: string): string {
     const value = this.value(key);
-    if (typeof value !== 'string') throw this.refusal(key, value === undefined ? 'is missing' : 'is not a text');
+    if (typeof value !== 'string') throw this.refusal(key, this.has(key) ? 'is not a text' : 'is missing');
     return value;
   }
 
   /** null when the field is missing or null. */
   optionalString(key: string): string | null {
-    return this.#isAbsent(key) ? null : this.string(key);
+    return this.has(key) ? this.string(key) : null;
   }
 
   /** @param fallback for a field that is missing or null */
@@ -117,7 +117,7 @@ export class JsonFields {
 
   /** null when the field is missing or null. */
   optionalObject(key: string): JsonFields | null {
-    return this.#isAbsent(key) ? null : this.object(key);
+    return this.has(key) ? this.object(key) : null;
   }
 
   /** At most `max` objects; none when an optional field is missing or null. */
@@ -154,15 +154,11 @@ export class JsonFields {
   }
 
   #array(key: string, max: number, presence: 'required' | 'optional'): readonly unknown[] {
-    if (presence === 'optional' && this.#isAbsent(key)) return [];
+    if (presence === 'optional' && !this.has(key)) return [];
     const value = this.value(key);
     if (!Array.isArray(value)) throw this.refusal(key, 'is not a list');
     if (value.length > max) throw this.refusal(key, `has ${value.length} elements, at most ${max}`);
     return value;
-  }
-
-  #isAbsent(key: string): boolean {
-    return (this.value(key) ?? null) === null;
   }
 }
 

@@ -62,13 +62,21 @@ export function createDevelopmentSnp(options: DevelopmentSnpOptions): Developmen
  * The MrConfig document a host passes to a guest at launch (notes/attestation.md section 5.5).
  * @throws TypeError for an identity of the wrong length
  */
-export function mrConfigDocument({ appId, composeHash, instanceId, keyProvider }: DevelopmentApp): string {
+export function mrConfigDocument({ appId, composeHash, instanceId, keyProvider, appEpoch }: DevelopmentApp): string {
   if (appId.length !== 20) throw new TypeError('appId must be 20 bytes');
   if (composeHash.length !== 32) throw new TypeError('composeHash must be 32 bytes');
   if (instanceId.length !== 20 && instanceId.length !== 0) throw new TypeError('instanceId must be 20 bytes or empty');
   const { name, id } = keyProvider ?? { name: 'none', id: '' };
   const keyProviderId = Buffer.from(id, 'hex');
-  return mrConfigText({ appId, composeHash, instanceId, initScriptHashes: null, keyProvider: name, keyProviderId });
+  return mrConfigText({
+    appEpoch: appEpoch ?? null,
+    appId,
+    composeHash,
+    instanceId,
+    initScriptHashes: null,
+    keyProvider: name,
+    keyProviderId,
+  });
 }
 
 interface SnpBoot {
@@ -83,7 +91,7 @@ interface SnpBoot {
  * what that describes, and the host puts `mr_config` beside it, as dstack's VMM does.
  * @throws AppraisalError, VerificationError for a document that no verifier could use
  */
-function snpBoot(imageHash: Uint8Array, vmConfig: string, mrConfig: string): SnpBoot {
+export function snpBoot(imageHash: Uint8Array, vmConfig: string, mrConfig: string): SnpBoot {
   const document = vmConfigFields(vmConfig).optionalString('sev_snp_measurement');
   if (document === null) return { measurement: undescribedDigest(imageHash), config: vmConfig };
   const { image, machine } = parseSnpMeasurement(document, hex(imageHash));

@@ -28,6 +28,7 @@ const NOTHING_VERIFIED = {
   tcb_status: null,
   advisory_ids: [],
   key_provider: null,
+  app_epoch: null,
   app_info: null,
 };
 
@@ -115,6 +116,7 @@ function responseOf({ evidence, refusal, image }: UpstreamVerdict): Json {
     os_image_is_dev: image.files?.isForDevelopment ?? null,
     os_image_version: image.files?.version || null,
     key_provider: keyProviderOf(appInfo.keyProviderInfo),
+    app_epoch: evidence.claims['appEpoch'] ?? null,
     app_info: {
       ...Object.fromEntries(identity.map(([name, , value]) => [name, value])),
       init_script_hashes: appInfo.initScriptHashes?.map(hex) ?? null,

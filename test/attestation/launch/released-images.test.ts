@@ -173,15 +173,15 @@ describe('a simulated guest', () => {
     await expect(small(3)).rejects.toThrow(/memory_size/);
   });
 
-  it('is verified by its SEV-SNP document, with no feature but SNPActive', async () => {
+  it('is verified by its SEV-SNP document, with no features but SNPActive and Secure TSC', async () => {
     const { snp } = developmentOsImage(seed);
     const withFeatures = (features: number): Promise<unknown> => {
       const document = { ...(JSON.parse(String(snp['sev_snp_measurement'])) as object), guest_features: features };
       return launch('sev-snp', { ...snp, sev_snp_measurement: JSON.stringify(document) });
     };
-    await expect(withFeatures(1)).resolves.toBeUndefined();
+    for (const features of [1, 0x201]) await expect(withFeatures(features)).resolves.toBeUndefined();
     await expect(withFeatures(0x21)).rejects.toThrow(/0x21, with DebugSwap/);
-    for (const features of [3, 0x21, 2 ** 32 + 1])
+    for (const features of [3, 0x21, 0x200, 0x221, 2 ** 32 + 1, 2 ** 32 + 0x201])
       await expect(withFeatures(features)).rejects.toMatchObject({ code: 'SNP_FEATURES_NOT_ALLOWED' });
   });
 });

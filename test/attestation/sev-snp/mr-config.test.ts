@@ -1,5 +1,10 @@
 import { describe, expect, it } from 'vitest';
-import { keyProviderInfoOf, mrConfigHostData, parseMrConfig } from '../../../src/attestation/sev-snp/mr-config.js';
+import {
+  keyProviderInfoOf,
+  mrConfigHostData,
+  mrConfigText,
+  parseMrConfig,
+} from '../../../src/attestation/sev-snp/mr-config.js';
 import { decodeAttestation } from '../../../src/attestation/wire/decode.js';
 import { refusedWith } from '../../support/refused-with.js';
 import { hex, vector } from '../../support/vectors.js';
@@ -51,8 +56,19 @@ describe('the document HOST_DATA stands for', () => {
       appId: new Uint8Array(),
       instanceId: new Uint8Array(),
       initScriptHashes: null,
+      appEpoch: null,
     });
     expect(parseMrConfig(JSON.stringify({ ...minimal, init_script_hashes: [] })).initScriptHashes).toEqual([]);
+  });
+
+  it.each([0, 1, 2 ** 32 - 1])('reads and writes the app epoch %i, as its first member', (epoch) => {
+    const config = parseMrConfig(JSON.stringify({ ...minimal, app_epoch: epoch }));
+    expect(config.appEpoch).toBe(epoch);
+    expect(mrConfigText(config)).toMatch(new RegExp(`^{"app_epoch":${epoch},`));
+  });
+
+  it.each(['app_epoch', 'app_id', 'init_script_hashes', 'key_provider_id', 'future'])('takes null for no %s', (key) => {
+    expect(parseMrConfig(JSON.stringify({ ...minimal, [key]: null }))).toEqual(parseMrConfig(JSON.stringify(minimal)));
   });
 
   it.each(['compose_hash', 'key_provider'])('needs %s', (key) => {
@@ -83,7 +99,11 @@ describe('the document HOST_DATA stands for', () => {
     ['a GPU policy hash of 1 byte', JSON.stringify({ ...minimal, gpu_policy_hash: '00' })],
     ['six init scripts', JSON.stringify({ ...minimal, init_script_hashes: Array(6).fill('22'.repeat(32)) })],
     ['an init script hash of 31 bytes', JSON.stringify({ ...minimal, init_script_hashes: ['22'.repeat(31)] })],
-    ['init scripts that are no list', JSON.stringify({ ...minimal, init_script_hashes: null })],
+    ['init scripts that are no list', JSON.stringify({ ...minimal, init_script_hashes: '' })],
+    ...[-1, 0.5, 2 ** 32, '1', true].map((epoch): [string, string] => [
+      `the app epoch ${JSON.stringify(epoch)}`,
+      JSON.stringify({ ...minimal, app_epoch: epoch }),
+    ]),
     ['a number for hex', JSON.stringify({ ...minimal, key_provider_id: 5 })],
     ['an endless provider id', JSON.stringify({ ...minimal, key_provider_id: '00'.repeat(4097) })],
     ['an endless document', `${JSON.stringify(minimal)}${' '.repeat(65_536)}`],

@@ -116,6 +116,8 @@ export const NO_TPM_FAULTS: TpmFaults = {
 };
 
 export interface SnpFaults {
+  /** Launches the guest with these texts of a host, or with null as the machine of `machine.ts`. */
+  readonly launch: { readonly vmConfig: string; readonly mrConfig: string } | null;
   /** True when the host provides certificates, at the device and in configfs-tsm. */
   readonly certificates: boolean;
   /** Length to which the certificates at the device are padded, or null for no padding. */
@@ -131,6 +133,7 @@ export interface SnpFaults {
 }
 
 export const NO_SNP_FAULTS: SnpFaults = {
+  launch: null,
   certificates: true,
   tableBytes: null,
   errnos: [],

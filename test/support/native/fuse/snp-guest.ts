@@ -1,5 +1,6 @@
+import { snpImageHashOf } from '../../../../src/attestation/evidence/vm-config.js';
 import { mrConfigHostData } from '../../../../src/attestation/sev-snp/mr-config.js';
-import { mrConfigDocument } from '../../../../src/simulator/snp/snp-platform.js';
+import { mrConfigDocument, snpBoot } from '../../../../src/simulator/snp/snp-platform.js';
 import { snpCertificateChain } from '../../../../src/simulator/snp/snp-certificates.js';
 import { snpLaunchDigest } from '../../../../src/simulator/snp/snp-machine.js';
 import { createDevelopmentSnpPki } from '../../../../src/simulator/snp/snp-pki.js';
@@ -49,11 +50,13 @@ export class SnpGuest {
   }
 
   #report(reportData: Uint8Array): Promise<Uint8Array> {
-    const hostData = mrConfigHostData(mrConfigDocument(app));
-    return signSnpReport(
-      { version: 3, policy: DEFAULT_POLICY, measurement: snpLaunchDigest(imageHash), hostData, reportData },
-      this.#pki,
-    );
+    const { launch } = this.#faults;
+    const hostData = mrConfigHostData(launch?.mrConfig ?? mrConfigDocument(app));
+    const measurement =
+      launch === null
+        ? snpLaunchDigest(imageHash)
+        : snpBoot(snpImageHashOf(launch.vmConfig), launch.vmConfig, launch.mrConfig).measurement;
+    return signSnpReport({ version: 3, policy: DEFAULT_POLICY, measurement, hostData, reportData }, this.#pki);
   }
 
   /** snp_guest_request_ioctl: message version, addresses of request and response, and a field for detailed errors. */
