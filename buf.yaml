@@ -29,6 +29,12 @@ breaking:
     # A field may go with its step in the changelog, if its number and its name are reserved.
     - FIELD_NO_DELETE
   ignore_only:
+    # Until the baseline is that of dstack-node 0.9: `auth_api_info` and `KmsKeys.attestation` took upstream's numbers,
+    # and GetSealedEnvPubKey its request, which extends `AppId`.
+    FIELD_NO_DELETE_UNLESS_NAME_RESERVED:
+      - proto/dstack/kms/v1/kms.proto
+    RPC_SAME_REQUEST_TYPE:
+      - proto/dstack/kms/v1/kms.proto
     # `Weakness`, until the baseline is that of dstack-node 0.8.
     MESSAGE_NO_DELETE:
       - proto/dstack/kms/v1/admin.proto

@@ -30,7 +30,7 @@ export class Schemas {
     return Object.fromEntries([...this.#found].toSorted(([a], [b]) => (a < b ? -1 : 1)));
   }
 
-  /** @param sent true for a request, which may leave out most fields and have others; `exact` if it may have no others, and no null */
+  /** @param sent true for a request, which may leave out most fields and have others; `exact` if it may have no others */
   refer(message, sent) {
     const name = `${schemaName(message)}`;
     if (!this.#found.has(name)) {
@@ -44,7 +44,7 @@ export class Schemas {
   valueOf(field, sent) {
     const value = field.value.message === null ? scalar(field.value.kind, sent) : this.refer(field.value.message, sent);
     if (field.repeated) return { type: 'array', items: value };
-    if (!field.nullable || sent === 'exact') return value;
+    if (!field.nullable) return value;
     return value.type === undefined ? { anyOf: [value, { type: 'null' }] } : { ...value, type: [value.type, 'null'] };
   }
 

@@ -27,10 +27,7 @@ export async function openPinnedKms(...target: Parameters<typeof openPinnedCall>
       const fields = await call(name as KmsMethod, body ?? {});
       const json = Object.fromEntries(fields.keys.map((key) => [key, fields.value(key as never)]));
       try {
-        return decodePrpcJson(
-          output,
-          JSON.stringify(json, (_key, value: unknown) => value ?? undefined),
-        );
+        return decodePrpcJson(output, JSON.stringify(json));
       } catch {
         // The error of the decoder would quote the response.
         throw new KmsClientError('KMS_ANSWER_INVALID', `${name}: the response is no ${output.name}`);

@@ -4,8 +4,8 @@ import { invalidArgument } from '../lib/errors/service-error.js';
 import { JsonReader, OPEN_OBJECT } from './prpc/json-parse.js';
 import { shortened } from './prpc/json-scalar.js';
 
-// For methods with the option `exact`: a request in which a decoder would drop anything is refused, at any depth. Each
-// function throws INVALID_ARGUMENT.
+// For methods with the option `exact`: a request in which a decoder would drop anything is refused, at any depth. A
+// `null` is an absent field, so nothing is dropped with it. Each function throws INVALID_ARGUMENT.
 
 const NULL = 0x6e;
 
@@ -20,12 +20,12 @@ function checkObject(desc: DescMessage, reader: JsonReader, camelCase: boolean, 
   reader.enter();
   for (let key = reader.nextKey(true); key !== null; key = reader.nextKey(false)) {
     const field = desc.fields.find(({ name, jsonName }) => name === key || (camelCase && jsonName === key));
-    if (field === undefined) throw unknownField(desc, shortened(key));
-    if (seen.has(field)) throw invalidArgument(`duplicate field \`${key}\``);
-    seen.add(field);
+    if (field !== undefined && seen.has(field)) throw invalidArgument(`duplicate field \`${key}\``);
+    if (field !== undefined) seen.add(field);
     reader.colon();
-    if (reader.peek() === NULL) throw invalidArgument(`\`${key}\` is null: give it a value, or leave it out`);
-    if (field.fieldKind === 'message') checkObject(field.message, reader, camelCase, ` (field \`${key}\`)`);
+    if (reader.peek() === NULL) reader.word('null');
+    else if (field === undefined) throw unknownField(desc, shortened(key));
+    else if (field.fieldKind === 'message') checkObject(field.message, reader, camelCase, ` (field \`${key}\`)`);
     else reader.skipUnchecked();
   }
 }

@@ -7,6 +7,7 @@ import { FILE_CALLS } from '../kms/policy/webhook/webhook-calls.js';
 import type { Concern } from '../kms/policy/webhook/service-concerns.js';
 import { epoch, REQUEST_ID } from '../kms/policy/webhook/webhook-calls.js';
 import { problemsOf } from '../lib/config/json-problems.js';
+import { isJsonObject } from '../lib/encoding/json-fields.js';
 import { readJson } from '../lib/encoding/json.js';
 import { readOrThrow } from '../lib/errors/format-error.js';
 import { PolicyError } from '../lib/errors/policy-error.js';
@@ -43,7 +44,7 @@ const decisionRequest = z.object({
     })
     .exactOptional(),
   operation: z.string().optional(),
-  requestedRootEpoch: epoch.nullish(),
+  requestedRootEpoch: epoch.optional(),
 });
 /**
  * Upstream's KMS has `attestationMode` from 0.5.6 to 0.5.11, and before that only TDX. Up to 0.5.0 it names an image by
@@ -155,12 +156,20 @@ function questionIn(
   return { as, info, operation, rootEpoch };
 }
 
+/** A member with `null` is absent, at any depth. `readJson` has bounded that depth. */
+function withoutNulls(json: unknown): unknown {
+  if (Array.isArray(json)) return json.map(withoutNulls);
+  if (!isJsonObject(json)) return json;
+  const members = Object.entries(json).filter(([, value]) => value !== null);
+  return Object.fromEntries(members.map(([name, value]) => [name, withoutNulls(value)]));
+}
+
 function bodyOf<T>({ body }: PlainRequest, schema: z.ZodType<T>): T {
   const json = readOrThrow(
     () => readJson(body),
     (reason) => invalidArgument(`the body ${reason}`),
   );
-  const parsed = schema.safeParse(json);
+  const parsed = schema.safeParse(withoutNulls(json));
   if (!parsed.success) throw invalidArgument(problemsOf(parsed.error, 'body').slice(0, 4).join('; '));
   return parsed.data;
 }

@@ -172,13 +172,13 @@ it('reads the platform under either name, and refuses a request that is unclear'
     expect(await answer(enclave)).toContain('"isAllowed":true');
     expect(await answer({ ...UNNAMED, attestationMode: 'dstack-amd-sev-snp' })).toContain('"isAllowed":false');
     expect(await answer({ ...NOBODY, osImageHash: '', mrImage })).toContain('"isAllowed":false');
+    const unset = { attestationMode: null, teeVariant: null, gpus: null, launchTicketHash: null };
+    expect(await answer({ ...UNNAMED, ...unset })).toBe(await answer(UNNAMED));
     for (const body of [
       { ...enclave, teeVariant: 'dstack-tdx' },
       { ...NOBODY, attestationMode: 'dstack-nitro-enclave' },
       { ...UNNAMED, attestationMode: 'other' },
-      { ...UNNAMED, attestationMode: null },
-      { ...UNNAMED, teeVariant: null },
-      ...Object.keys(UNNAMED).map((field) => ({ ...UNNAMED, [field]: undefined })),
+      ...Object.keys(UNNAMED).flatMap((field) => [undefined, null].map((none) => ({ ...UNNAMED, [field]: none }))),
       null,
       [],
     ])

@@ -95,22 +95,13 @@ function readPositions(reader: JsonReader, target: Target, readers: readonly Rea
   }
 }
 
+/** `null` is an absent field: upstream's clients write it for every optional field that they leave unset. */
 function compileField(field: PrpcField): ReadField {
-  const { local } = field;
+  const { local, name, repeated } = field;
   const read = valueReader(field);
-  if (field.repeated) {
-    return (reader, target) => {
-      target[local] = readList(reader, read, field.name);
-    };
-  }
-  if (field.nullable) {
-    return (reader, target) => {
-      if (reader.peek() === NULL) reader.word('null');
-      else target[local] = read(reader);
-    };
-  }
   return (reader, target) => {
-    target[local] = read(reader);
+    if (reader.peek() === NULL) reader.word('null');
+    else target[local] = repeated ? readList(reader, read, name) : read(reader);
   };
 }
 

@@ -20,7 +20,7 @@ export interface PrpcField {
   readonly local: string;
   readonly value: PrpcValue;
   readonly repeated: boolean;
-  /** `null` means "not set": `optional` scalars and singular messages. */
+  /** Written as `null` when it is not set: `optional` scalars and singular messages. */
   readonly nullable: boolean;
   /** Absent from JSON when it has the default value (option `omit_empty`). */
   readonly omitEmpty: boolean;

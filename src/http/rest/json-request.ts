@@ -16,7 +16,8 @@ export function jsonText(body: Uint8Array): string {
 
 /**
  * The keys of a JSON object, each with the JSON text of its value; none for another value. Checks syntax and depth without building any value.
- * @param needsValue true for a key that is left out when it has `null`, an empty text or empty hex
+ * A key with `null` is absent.
+ * @param needsValue true for a key that is also left out when it has an empty text or empty hex
  * @throws ServiceError INVALID_ARGUMENT
  */
 export function jsonFields(text: string, needsValue?: (name: string) => boolean): ReadonlyMap<string, string> {
@@ -30,8 +31,8 @@ export function jsonFields(text: string, needsValue?: (name: string) => boolean)
       const start = reader.at;
       reader.skip();
       const value = text.slice(start, reader.at);
-      const isEmpty = ['null', '""', '"0x"'].includes(value);
-      if (!(isEmpty && needsValue?.(key)) && fields.set(key, value).size > MAX_FIELDS)
+      const isAbsent = value === 'null' || (['""', '"0x"'].includes(value) && needsValue?.(key));
+      if (!isAbsent && fields.set(key, value).size > MAX_FIELDS)
         throw invalidArgument(`the body has more than ${MAX_FIELDS} fields`);
     }
   } else reader.skip();

@@ -163,8 +163,8 @@ function publicRows(current: () => KmsDependencies): Rpcs<typeof ReadOnly> {
       current().environment.get(appId, rateLimitKey(call.caller.peer), shownRoot(call)),
     ),
 
-    getSealedEnvPubKey: anonymous(({ appId }, call) =>
-      current().environment.getSealed(appId, rateLimitKey(call.caller.peer), shownRoot(call)),
+    getSealedEnvPubKey: anonymous(({ appId, appEpoch }, call) =>
+      current().environment.getSealed(appId, rateLimitKey(call.caller.peer), shownRoot(call), appEpoch),
     ),
 
     getMeta: anonymous(async (_request, call) => {
@@ -240,7 +240,7 @@ function metaResponse(
   laterK256Pubkeys: Uint8Array[],
 ): MessageInitShape<typeof GetMetaResponseSchema> {
   const { development, bootstrapInfo, audit } = meta;
-  const { gatewayAppId, kmsContractAddress, chainId, appImplementation } = meta.authorizer;
+  const { gatewayAppId, kmsContractAddress, chainId, appImplementation, authApiInfo } = meta.authorizer;
   return {
     caCert: meta.rootCaCert,
     allowAnyUpgrade: development,
@@ -248,7 +248,6 @@ function metaResponse(
     ...(bootstrapInfo === null ? {} : { bootstrapInfo: bootstrapResponse(bootstrapInfo) }),
     isDev: development,
     osImageVerification: rules.images !== null,
-    authApiInfo: meta.authorizer.authApiInfo ?? '',
     earlierK256Pubkeys: keyring.epochs.slice(0, meta.rootEpoch).map(({ k256 }) => k256.publicKey),
     laterK256Pubkeys,
     heldRootHashes: keyring.epochs.map((_, epoch) => Buffer.from(keyring.hashAt(epoch) ?? '', 'hex')),
@@ -264,6 +263,7 @@ function metaResponse(
     ...(kmsContractAddress === null ? {} : { kmsContractAddress }),
     ...(chainId === null ? {} : { chainId }),
     ...(appImplementation === null ? {} : { appAuthImplementation: appImplementation }),
+    ...(authApiInfo === undefined ? {} : { authApiInfo }),
     ...(audit.own === null ? {} : { auditCheckpoint: checkpointMessage(audit.own) }),
     ...(meta.backup === null ? {} : { backup: { ...meta.backup, holders: [...meta.backup.holders] } }),
     peerAuditCheckpoints: audit.peers.map(checkpointMessage),

@@ -2,6 +2,7 @@ import { BoundedMap } from '../../lib/async/bounded-map.js';
 import { SIGNED_MESSAGE_PREFIX, signMessage, timestamped } from '../../lib/crypto/sign-message.js';
 import { uint32, uint64 } from '../../lib/encoding/bytes.js';
 import { hex } from '../../lib/encoding/hex.js';
+import { AppraisalError } from '../../lib/errors/appraisal-error.js';
 import { invalidArgument } from '../../lib/errors/service-error.js';
 import type { AppAuthorizer, KeyEpochs } from '../authorization/app-authorizer.js';
 import { explainOutage } from '../authorization/denial.js';
@@ -86,17 +87,28 @@ export class EnvEncryptKeys {
     };
   }
 
-  /** @throws as `get`, but for applications with any keys */
-  async getSealed(appId: Uint8Array, sender: string, shownRoot?: number): Promise<SealedEnvKey> {
-    const { rootEpoch, appEpoch } = await this.#epochs(appId, sender, shownRoot);
+  /**
+   * @param wantedEpoch missing for the current app epoch
+   * @throws as `get`, but for applications with any keys; ServiceError INVALID_ARGUMENT for a future app epoch;
+   *   AppraisalError KEYS_LEAKED for an earlier one that is compromised
+   */
+  async getSealed(appId: Uint8Array, sender: string, shownRoot?: number, wantedEpoch?: number): Promise<SealedEnvKey> {
+    const { rootEpoch, appEpoch: current } = await this.#epochs(appId, sender, shownRoot);
+    const appEpoch = wantedEpoch ?? current;
+    if (appEpoch > current) throw invalidArgument(`app epoch ${appEpoch} is beyond the current app epoch ${current}`);
     const { keyring, recordsOf } = this.#dependencies;
+    const { own, ofPeers, isUncompared } = await recordsOf(hex(appId));
+    const hasAppLeaked = [own, ofPeers].some(({ leak }) => leak !== undefined && appEpoch <= leak.appEpoch);
+    const isHistorical = appEpoch < current;
+    // Upstream's tools ignore the field `leaked`, and would seal secrets to this key.
+    if (isHistorical && hasAppLeaked)
+      throw new AppraisalError('KEYS_LEAKED', `app epoch ${appEpoch} is compromised: seal to the current app epoch`);
     const { deriver, k256 } = keyring.at(rootEpoch);
     const { publicKey } = deriver.sealedEnvironment(appId, appEpoch);
     const timestamp = BigInt(Math.floor(this.#dependencies.clock()));
     const message = Buffer.concat([uint32(rootEpoch), uint32(appEpoch), publicKey, uint64(timestamp)]);
-    const signature = signMessage(k256, SIGNED_MESSAGE_PREFIX.sealedEnvKey, appId, message);
-    const { own, ofPeers, isUncompared } = await recordsOf(hex(appId));
-    const hasAppLeaked = [own, ofPeers].some(({ leak }) => leak !== undefined && appEpoch <= leak.appEpoch);
+    const prefix = SIGNED_MESSAGE_PREFIX[isHistorical ? 'historicalSealedEnvKey' : 'sealedEnvKey'];
+    const signature = signMessage(k256, prefix, appId, message);
     return {
       publicKey,
       signature,
@@ -104,7 +116,7 @@ export class EnvEncryptKeys {
       rootEpoch,
       appEpoch,
       ...(own.leak && { leakNotice: writeLeakNotice(own.leak, keyring.current, signature) }),
-      ...(appEpoch < ofPeers.appEpoch && { superseded: true }),
+      ...(current < ofPeers.appEpoch && { superseded: true }),
       ...this.#warnings(rootEpoch, isUncompared, hasAppLeaked),
     };
   }

@@ -32,6 +32,8 @@ export const SIGNED_MESSAGE_PREFIX = {
   issuedKeyOfEpoch: 'dstack-kms-issued-v2',
   envEncryptKey: 'dstack-env-encrypt-pubkey',
   sealedEnvKey: 'dstack-sealed-env-pubkey-v1',
+  /** Of an earlier app epoch than the current one. */
+  historicalSealedEnvKey: 'dstack-sealed-env-pubkey-historical-v1',
   identityCa: 'dstack-identity-ca-v1',
 } as const;
 

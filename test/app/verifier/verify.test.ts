@@ -198,7 +198,6 @@ describe('no expectation goes unchecked', () => {
     const bodies = [
       ...[...strings, 'server_certificate'].flatMap((name) => ['""', '" "', '"0x"'].map((text) => `"${name}":${text}`)),
       ...lists.flatMap((name) => ['{}', '[]', '{"any_of":[]}', '{"any_of":[""]}'].map((json) => `"${name}":${json}`)),
-      ...VerifyRequestSchema.fields.map(({ name }) => `"${name}":null`),
       `"compose":${hash}`,
       `"Compose_Hash":${hash}`,
       `"expected":{"compose_hash":${hash}}`,
@@ -219,6 +218,16 @@ describe('no expectation goes unchecked', () => {
     expect((await post(path, withEvidence(`"composehash":${hash}`))).json).toSatisfy((json) =>
       JSON.stringify(json).includes('unknown field `composehash`: VerifyRequest has evidence, '),
     );
+  });
+
+  it.each(['/prpc/Verify', CONNECT])('null at %s gives the verdict of an absent field', async (path) => {
+    const { post } = await startTestVerifier();
+    const names = VerifyRequestSchema.fields.map(({ name }) => name).filter((name) => name !== 'evidence_text');
+    const nulls = [...names, 'newer'].map((name) => `"${name}":null`).join();
+    const { status, json } = await post(path, withEvidence(nulls));
+    expect(status).toBe(200);
+    expect(json['accepted']).not.toBe(true);
+    expect(json['code']).toBe((await post(path, { evidence_text: evidenceText })).json['code']);
   });
 
   it('in the query', async () => {

@@ -71,6 +71,11 @@ describe('what a body may be', () => {
   });
 });
 
+it('null is an absent field of any type', () => {
+  const body = '{"subject":null,"alt_names":null,"usage_server_auth":null,"not_before":null,"newer":null}';
+  expect(decodePrpcJson(GetTlsKeyArgsSchema, body)).toEqual(decodePrpcJson(GetTlsKeyArgsSchema, '{}'));
+});
+
 describe('refused, with the text and position the existing parser gives', () => {
   it.each([
     ['null', 'invalid type: null, expected struct GetKeyArgs at line 1 column 4'],
@@ -78,7 +83,6 @@ describe('refused, with the text and position the existing parser gives', () => 
     ['"x"', 'invalid type: string "x", expected struct GetKeyArgs at line 1 column 3'],
     ['true', 'invalid type: boolean `true`, expected struct GetKeyArgs at line 1 column 4'],
     ['1.0', 'invalid type: floating point `1.0`, expected struct GetKeyArgs at line 1 column 3'],
-    ['{"path":null}', 'invalid type: null, expected a string at line 1 column 12'],
     ['{"path":true}', 'invalid type: boolean `true`, expected a string at line 1 column 12'],
     ['{"path":{"a":1}}', 'invalid type: map, expected a string at line 1 column 8'],
     ['{"path":["a"]}', 'invalid type: sequence, expected a string at line 1 column 8'],
@@ -231,8 +235,6 @@ describe('numbers, booleans, lists', () => {
   });
 
   it.each([
-    ['{"subject":null}', 'invalid type: null, expected a string at line 1 column 15'],
-    ['{"alt_names":null}', 'invalid type: null, expected a sequence at line 1 column 17'],
     ['{"alt_names":"a"}', 'invalid type: string "a", expected a sequence at line 1 column 16'],
     ['{"alt_names":[1]}', 'invalid type: integer `1`, expected a string at line 1 column 15'],
     ['{"alt_names":[null]}', 'invalid type: null, expected a string at line 1 column 18'],
@@ -247,7 +249,6 @@ describe('numbers, booleans, lists', () => {
     ],
     ['{"usage_server_auth":"true"}', 'invalid type: string "true", expected a boolean at line 1 column 27'],
     ['{"usage_server_auth":1}', 'invalid type: integer `1`, expected a boolean at line 1 column 22'],
-    ['{"usage_server_auth":null}', 'invalid type: null, expected a boolean at line 1 column 25'],
   ])('%s', (body, text) => {
     expect(refusal(() => decodePrpcJson(GetTlsKeyArgsSchema, body))).toBe(text);
   });

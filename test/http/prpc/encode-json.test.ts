@@ -44,7 +44,7 @@ describe('every field is present, in declaration order', () => {
       GetMetaResponseSchema,
       '{"ca_cert":"","allow_any_upgrade":false,"k256_pubkey":"","bootstrap_info":null,"is_dev":false,' +
         '"gateway_app_id":null,"kms_contract_address":null,"chain_id":null,"app_auth_implementation":null,' +
-        '"audit_checkpoint":null,"peer_audit_checkpoints":[],"backup":null,"os_image_verification":null,"replica":null}',
+        '"audit_checkpoint":null,"peer_audit_checkpoints":[],"backup":null,"os_image_verification":null,"auth_api_info":null,"replica":null}',
     ],
     [
       AttestationInfoResponseSchema,

@@ -22,7 +22,7 @@ import type { Message } from "@bufbuild/protobuf";
  * Describes the file dstack/kms/v1/kms.proto.
  */
 export const file_dstack_kms_v1_kms: GenFile = /*@__PURE__*/
-  fileDesc("Chdkc3RhY2sva21zL3YxL2ttcy5wcm90bxINZHN0YWNrLmttcy52MSK5AQoNR2V0S2V5UmVxdWVzdBIMCgRuYW1lGAEgASgJEhUKDWxhdW5jaF90aWNrZXQYAiABKAkSGAoPZ3B1X2Jvb3RfcmVjb3JkGOgHIAEoDBIYCgpyb290X2Vwb2NoGOkHIAEoDUgAiAEBEhcKCWFwcF9lcG9jaBjqByABKA1IAYgBARIZChBwaW5uZWRfY2FfcHVia2V5GPwHIAEoDEINCgtfcm9vdF9lcG9jaEIMCgpfYXBwX2Vwb2NoIlIKDkdldEtleVJlc3BvbnNlEgsKA2tleRgBIAEoDBIZCgpyb290X2Vwb2NoGOgHIAEoDUIEkLUYARIYCglhcHBfZXBvY2gY6QcgASgNQgSQtRgBItQBChBHZXRBcHBLZXlSZXF1ZXN0EhMKC2FwaV92ZXJzaW9uGAEgASgNEhEKCXZtX2NvbmZpZxgCIAEoCRIXCgpyb290X2Vwb2NoGAMgASgNSACIAQESFgoJYXBwX2Vwb2NoGAQgASgNSAGIAQESFQoNbGF1bmNoX3RpY2tldBgFIAEoCRIYCg9ncHVfYm9vdF9yZWNvcmQY6AcgASgMEhkKEHBpbm5lZF9jYV9wdWJrZXkY/AcgASgMQg0KC19yb290X2Vwb2NoQgwKCl9hcHBfZXBvY2giugIKDkFwcEtleVJlc3BvbnNlEg8KB2NhX2NlcnQYASABKAkSFgoOZGlza19jcnlwdF9rZXkYAiABKAwSFQoNZW52X2NyeXB0X2tleRgDIAEoDBIQCghrMjU2X2tleRgEIAEoDBIWCg5rMjU2X3NpZ25hdHVyZRgFIAEoDBIVCg10cHJveHlfYXBwX2lkGAYgASgJEhYKDmdhdGV3YXlfYXBwX2lkGAcgASgJEhUKDW9zX2ltYWdlX2hhc2gYCCABKAwSEgoKcm9vdF9lcG9jaBgJIAEoDRIWCg5zZWFsZWRfZW52X2tleRgKIAEoDBIRCglhcHBfZXBvY2gYCyABKA0SOQoNZGVjbGFyZWRfa2V5cxjoByABKAsyGy5kc3RhY2sua21zLnYxLkRlY2xhcmVkS2V5c0IEkLUYASIdCgxEZWNsYXJlZEtleXMSDQoFbmFtZXMYASADKAkicAoQR2V0S21zS2V5UmVxdWVzdBIRCgl2bV9jb25maWcYASABKAkSFQoNbGF1bmNoX3RpY2tldBgCIAEoCRIYCg9yb290X2Vwb2NoX2hhc2gY/AcgASgMEhgKD2tub3dzX2xlYWtfbWFyaxj9ByABKAgirAEKDkttc0tleVJlc3BvbnNlEhMKC3RlbXBfY2Ffa2V5GAEgASgJEiQKBGtleXMYAiADKAsyFi5kc3RhY2sua21zLnYxLkttc0tleXMSIQoSc2VydmVkX3Jvb3RfaGFzaGVzGPwHIAMoDEIEkLUYARIcCg1zZXJ2ZWRfZXBvY2hzGP0HIAEoCUIEkLUYARIeCg9zZXR0aW5nc19kaWdlc3QY/gcgASgMQgSQtRgBIkcKB0ttc0tleXMSDgoGY2Ffa2V5GAEgASgJEhAKCGsyNTZfa2V5GAIgASgMEhoKC2F0dGVzdGF0aW9uGPwHIAEoDEIEkLUYASIXCgVBcHBJZBIOCgZhcHBfaWQYASABKAwiqgEKEVB1YmxpY0tleVJlc3BvbnNlEhIKCnB1YmxpY19rZXkYASABKAwSEQoJc2lnbmF0dXJlGAIgASgMEhEKCXRpbWVzdGFtcBgDIAEoBBIUCgxzaWduYXR1cmVfdjEYBCABKAwSFQoGbGVha2VkGPwHIAEoCEIEkLUYARIZCgp1bmNvbXBhcmVkGIAIIAEoCEIEkLUYAUoGCP8HEIAIUgt1bmNvbmZpcm1lZCL4AQoXU2VhbGVkRW52UHViS2V5UmVzcG9uc2USEgoKcHVibGljX2tleRgBIAEoDBISCgpyb290X2Vwb2NoGAIgASgNEhEKCXRpbWVzdGFtcBgDIAEoBBIRCglzaWduYXR1cmUYBCABKAwSEQoJYXBwX2Vwb2NoGAUgASgNEhUKBmxlYWtlZBj8ByABKAhCBJC1GAESGgoLbGVha19ub3RpY2UY/QcgASgMQgSQtRgBEhkKCnN1cGVyc2VkZWQY/gcgASgIQgSQtRgBEhkKCnVuY29tcGFyZWQYgAggASgIQgSQtRgBSgYI/wcQgAhSC3VuY29uZmlybWVkIrIGCg9HZXRNZXRhUmVzcG9uc2USDwoHY2FfY2VydBgBIAEoCRIZChFhbGxvd19hbnlfdXBncmFkZRgCIAEoCBITCgtrMjU2X3B1YmtleRgDIAEoDBI4Cg5ib290c3RyYXBfaW5mbxgEIAEoCzIgLmRzdGFjay5rbXMudjEuQm9vdHN0cmFwUmVzcG9uc2USDgoGaXNfZGV2GAUgASgIEhsKDmdhdGV3YXlfYXBwX2lkGAYgASgJSACIAQESIQoUa21zX2NvbnRyYWN0X2FkZHJlc3MYByABKAlIAYgBARIVCghjaGFpbl9pZBgIIAEoBEgCiAEBEiQKF2FwcF9hdXRoX2ltcGxlbWVudGF0aW9uGAkgASgJSAOIAQESOQoQYXVkaXRfY2hlY2twb2ludBjoByABKAsyHi5kc3RhY2sua21zLnYxLkF1ZGl0Q2hlY2twb2ludBI/ChZwZWVyX2F1ZGl0X2NoZWNrcG9pbnRzGOkHIAMoCzIeLmRzdGFjay5rbXMudjEuQXVkaXRDaGVja3BvaW50EiwKBmJhY2t1cBjqByABKAsyGy5kc3RhY2sua21zLnYxLkJhY2t1cFBvbGljeRIiChVvc19pbWFnZV92ZXJpZmljYXRpb24YCiABKAhIBIgBARIcCg1hdXRoX2FwaV9pbmZvGPwHIAEoCUIEkLUYARIjChRlYXJsaWVyX2syNTZfcHVia2V5cxj9ByADKAxCBJC1GAESIQoSbGF0ZXJfazI1Nl9wdWJrZXlzGP4HIAMoDEIEkLUYARIfChBoZWxkX3Jvb3RfaGFzaGVzGP8HIAMoDEIEkLUYARIkChVsYWNrc19yZWdpc3RlcmVkX3Jvb3QYgAggASgIQgSQtRgBEi0KB3JlcGxpY2EYgQggASgLMhsuZHN0YWNrLmttcy52MS5SZXBsaWNhU3RhdGVCEQoPX2dhdGV3YXlfYXBwX2lkQhcKFV9rbXNfY29udHJhY3RfYWRkcmVzc0ILCglfY2hhaW5faWRCGgoYX2FwcF9hdXRoX2ltcGxlbWVudGF0aW9uQhgKFl9vc19pbWFnZV92ZXJpZmljYXRpb24iiQEKDFJlcGxpY2FTdGF0ZRISCgpyb290X2Vwb2NoGAEgASgNEhUKDXBvbGljeV9kaWdlc3QYAiABKAkSFwoPc2V0dGluZ3NfZGlnZXN0GAMgASgMEhYKDmJhY2t1cF9yZWNlaXB0GAQgASgMEh0KD3BvbGljeV9yZXZpc2lvbhgFIAEoDUIEkLUYASKkAQoVRXhjaGFuZ2VFcG9jaHNSZXF1ZXN0EhIKCnJvb3RfZXBvY2gYASABKA0SDQoFbm9uY2UYAiABKAwSDwoHam91cm5hbBgDIAEoDBIQCghwb3NpdGlvbhgEIAEoDRIoCgRhcHBzGAUgAygLMhouZHN0YWNrLmttcy52MS5SZWNvcmRlZEFwcBILCgNtYWMYBiABKAwSDgoGd2FudGVkGAcgAygJIsgBChZFeGNoYW5nZUVwb2Noc1Jlc3BvbnNlEg8KB2pvdXJuYWwYASABKAwSEAoIcG9zaXRpb24YAiABKA0SEAoIaGFzX21vcmUYAyABKAgSKAoEYXBwcxgEIAMoCzIaLmRzdGFjay5rbXMudjEuUmVjb3JkZWRBcHASCwoDbWFjGAUgASgMEikKBWZvdW5kGAYgAygLMhouZHN0YWNrLmttcy52MS5SZWNvcmRlZEFwcBIXCg91bmxpc3RlZF9wb2xpY3kYByABKAwidQoLUmVjb3JkZWRBcHASDgoGYXBwX2lkGAEgASgMEhEKCWFwcF9lcG9jaBgCIAEoDRIQCghoYXNfbGVhaxgDIAEoCBIYChBsZWFrZWRfYXBwX2Vwb2NoGAQgASgNEhcKD2xlYWtlZF92ZXJzaW9ucxgFIAEoDCKMAQoPQXVkaXRDaGVja3BvaW50EgsKA2xvZxgBIAEoDBINCgVjb3VudBgCIAEoBBIMCgRoZWFkGAMgASgMEhEKCXRpbWVzdGFtcBgEIAEoBBIRCglzaWduYXR1cmUYBSABKAwSEgoKcHVibGljX2tleRgGIAEoDBIVCg1rZXlfc2lnbmF0dXJlGAcgASgMIm4KFUdldFRlbXBDYUNlcnRSZXNwb25zZRIUCgx0ZW1wX2NhX2NlcnQYASABKAkSEwoLdGVtcF9jYV9rZXkYAiABKAkSDwoHY2FfY2VydBgDIAEoCRIZCgpyb290X2xpbmtzGPwHIAMoCUIEkLUYASKaAQoPU2lnbkNlcnRSZXF1ZXN0EhMKC2FwaV92ZXJzaW9uGAEgASgNEgsKA2NzchgCIAEoDBIRCglzaWduYXR1cmUYAyABKAwSEQoJdm1fY29uZmlnGAQgASgJEhUKDWxhdW5jaF90aWNrZXQYBSABKAkSGAoPZ3B1X2Jvb3RfcmVjb3JkGOgHIAEoDBIOCgVwcm9vZhjpByABKAwiLQoQU2lnbkNlcnRSZXNwb25zZRIZChFjZXJ0aWZpY2F0ZV9jaGFpbhgBIAMoCSIqChlHZXRTZXNzaW9uRXZpZGVuY2VSZXF1ZXN0Eg0KBW5vbmNlGAEgASgMIiYKD1Nlc3Npb25FdmlkZW5jZRITCgthdHRlc3RhdGlvbhgBIAEoDCIhChBTZXNzaW9uQ2hhbGxlbmdlEg0KBW5vbmNlGAEgASgMIikKEkJpbmRTZXNzaW9uUmVxdWVzdBITCgthdHRlc3RhdGlvbhgBIAEoDCImChNCaW5kU2Vzc2lvblJlc3BvbnNlEg8KB3NlY29uZHMYASABKA0i4AEKDklkZW50aXR5QnVuZGxlEhQKDHRydXN0X2RvbWFpbhgBIAEoCRI1CgthdXRob3JpdGllcxgCIAMoCzIgLmRzdGFjay5rbXMudjEuSWRlbnRpdHlBdXRob3JpdHkSEgoKcm9vdF9lcG9jaBgDIAEoDRIVCg1zdmlkX2xpZmV0aW1lGAQgASgNEhEKCXRpbWVzdGFtcBgFIAEoBBIRCgljaGFsbGVuZ2UYBiABKAwSMAoMdG9rZW5faXNzdWVyGAcgASgLMhouZHN0YWNrLmttcy52MS5Ub2tlbklzc3VlciJTCgtUb2tlbklzc3VlchILCgN1cmwYASABKAkSEAoIbGlmZXRpbWUYAiABKA0SJQoEa2V5cxgDIAMoCzIXLmRzdGFjay5rbXMudjEuVG9rZW5LZXkiRQoIVG9rZW5LZXkSEgoKcm9vdF9lcG9jaBgBIAEoDRISCgpwdWJsaWNfa2V5GAIgASgMEhEKCXNpZ25hdHVyZRgDIAEoDCJPChFJZGVudGl0eUF1dGhvcml0eRISCgpyb290X2Vwb2NoGAEgASgNEhMKC2NlcnRpZmljYXRlGAIgASgMEhEKCXNpZ25hdHVyZRgDIAEoDCKzAQoQSXNzdWVTdmlkUmVxdWVzdBISCgpwdWJsaWNfa2V5GAEgASgMEhEKCWNoYWxsZW5nZRgCIAEoDBITCgthdHRlc3RhdGlvbhgDIAEoDBIRCglzaWduYXR1cmUYBCABKAwSEQoJdm1fY29uZmlnGAUgASgJEhUKDWxhdW5jaF90aWNrZXQYBiABKAkSFwoPZ3B1X2Jvb3RfcmVjb3JkGAcgASgMEg0KBXByb29mGAggASgMImoKEUlzc3VlU3ZpZFJlc3BvbnNlEhEKCXNwaWZmZV9pZBgBIAEoCRITCgtjZXJ0aWZpY2F0ZRgCIAEoDBItCgZidW5kbGUYAyABKAsyHS5kc3RhY2sua21zLnYxLklkZW50aXR5QnVuZGxlIqIBChNJc3N1ZUp3dFN2aWRSZXF1ZXN0EhEKCWF1ZGllbmNlcxgBIAMoCRIRCgljaGFsbGVuZ2UYAiABKAwSEwoLYXR0ZXN0YXRpb24YAyABKAwSEQoJdm1fY29uZmlnGAQgASgJEhUKDWxhdW5jaF90aWNrZXQYBSABKAkSFwoPZ3B1X2Jvb3RfcmVjb3JkGAYgASgMEg0KBXByb29mGAcgASgMIl8KFElzc3VlSnd0U3ZpZFJlc3BvbnNlEhEKCXNwaWZmZV9pZBgBIAEoCRINCgV0b2tlbhgCIAEoCRIRCglpc3N1ZWRfYXQYAyABKAQSEgoKZXhwaXJlc19hdBgEIAEoBDLFCQoDS01TEkUKBkdldEtleRIcLmRzdGFjay5rbXMudjEuR2V0S2V5UmVxdWVzdBodLmRzdGFjay5rbXMudjEuR2V0S2V5UmVzcG9uc2USSwoJR2V0QXBwS2V5Eh8uZHN0YWNrLmttcy52MS5HZXRBcHBLZXlSZXF1ZXN0Gh0uZHN0YWNrLmttcy52MS5BcHBLZXlSZXNwb25zZRJLCglHZXRLbXNLZXkSHy5kc3RhY2sua21zLnYxLkdldEttc0tleVJlcXVlc3QaHS5kc3RhY2sua21zLnYxLkttc0tleVJlc3BvbnNlElAKFkdldEFwcEVudkVuY3J5cHRQdWJLZXkSFC5kc3RhY2sua21zLnYxLkFwcElkGiAuZHN0YWNrLmttcy52MS5QdWJsaWNLZXlSZXNwb25zZRJSChJHZXRTZWFsZWRFbnZQdWJLZXkSFC5kc3RhY2sua21zLnYxLkFwcElkGiYuZHN0YWNrLmttcy52MS5TZWFsZWRFbnZQdWJLZXlSZXNwb25zZRJBCgdHZXRNZXRhEhYuZ29vZ2xlLnByb3RvYnVmLkVtcHR5Gh4uZHN0YWNrLmttcy52MS5HZXRNZXRhUmVzcG9uc2USTQoNR2V0VGVtcENhQ2VydBIWLmdvb2dsZS5wcm90b2J1Zi5FbXB0eRokLmRzdGFjay5rbXMudjEuR2V0VGVtcENhQ2VydFJlc3BvbnNlEksKCFNpZ25DZXJ0Eh4uZHN0YWNrLmttcy52MS5TaWduQ2VydFJlcXVlc3QaHy5kc3RhY2sua21zLnYxLlNpZ25DZXJ0UmVzcG9uc2USXgoSR2V0U2Vzc2lvbkV2aWRlbmNlEiguZHN0YWNrLmttcy52MS5HZXRTZXNzaW9uRXZpZGVuY2VSZXF1ZXN0Gh4uZHN0YWNrLmttcy52MS5TZXNzaW9uRXZpZGVuY2USTgoTR2V0U2Vzc2lvbkNoYWxsZW5nZRIWLmdvb2dsZS5wcm90b2J1Zi5FbXB0eRofLmRzdGFjay5rbXMudjEuU2Vzc2lvbkNoYWxsZW5nZRJUCgtCaW5kU2Vzc2lvbhIhLmRzdGFjay5rbXMudjEuQmluZFNlc3Npb25SZXF1ZXN0GiIuZHN0YWNrLmttcy52MS5CaW5kU2Vzc2lvblJlc3BvbnNlEkoKEUdldElkZW50aXR5QnVuZGxlEhYuZ29vZ2xlLnByb3RvYnVmLkVtcHR5Gh0uZHN0YWNrLmttcy52MS5JZGVudGl0eUJ1bmRsZRJOCglJc3N1ZVN2aWQSHy5kc3RhY2sua21zLnYxLklzc3VlU3ZpZFJlcXVlc3QaIC5kc3RhY2sua21zLnYxLklzc3VlU3ZpZFJlc3BvbnNlElcKDElzc3VlSnd0U3ZpZBIiLmRzdGFjay5rbXMudjEuSXNzdWVKd3RTdmlkUmVxdWVzdBojLmRzdGFjay5rbXMudjEuSXNzdWVKd3RTdmlkUmVzcG9uc2USXQoORXhjaGFuZ2VFcG9jaHMSJC5kc3RhY2sua21zLnYxLkV4Y2hhbmdlRXBvY2hzUmVxdWVzdBolLmRzdGFjay5rbXMudjEuRXhjaGFuZ2VFcG9jaHNSZXNwb25zZTLzAQoIUmVhZE9ubHkSQQoHR2V0TWV0YRIWLmdvb2dsZS5wcm90b2J1Zi5FbXB0eRoeLmRzdGFjay5rbXMudjEuR2V0TWV0YVJlc3BvbnNlElAKFkdldEFwcEVudkVuY3J5cHRQdWJLZXkSFC5kc3RhY2sua21zLnYxLkFwcElkGiAuZHN0YWNrLmttcy52MS5QdWJsaWNLZXlSZXNwb25zZRJSChJHZXRTZWFsZWRFbnZQdWJLZXkSFC5kc3RhY2sua21zLnYxLkFwcElkGiYuZHN0YWNrLmttcy52MS5TZWFsZWRFbnZQdWJLZXlSZXNwb25zZUIVWhNkc3RhY2sva21zL3YxO2ttc3YxYgZwcm90bzM", [file_dstack_kms_v1_backup, file_dstack_kms_v1_onboard, file_dstack_options_v1_options, file_google_protobuf_empty]);
+  fileDesc("Chdkc3RhY2sva21zL3YxL2ttcy5wcm90bxINZHN0YWNrLmttcy52MSK5AQoNR2V0S2V5UmVxdWVzdBIMCgRuYW1lGAEgASgJEhUKDWxhdW5jaF90aWNrZXQYAiABKAkSGAoPZ3B1X2Jvb3RfcmVjb3JkGOgHIAEoDBIYCgpyb290X2Vwb2NoGOkHIAEoDUgAiAEBEhcKCWFwcF9lcG9jaBjqByABKA1IAYgBARIZChBwaW5uZWRfY2FfcHVia2V5GPwHIAEoDEINCgtfcm9vdF9lcG9jaEIMCgpfYXBwX2Vwb2NoIlIKDkdldEtleVJlc3BvbnNlEgsKA2tleRgBIAEoDBIZCgpyb290X2Vwb2NoGOgHIAEoDUIEkLUYARIYCglhcHBfZXBvY2gY6QcgASgNQgSQtRgBItQBChBHZXRBcHBLZXlSZXF1ZXN0EhMKC2FwaV92ZXJzaW9uGAEgASgNEhEKCXZtX2NvbmZpZxgCIAEoCRIXCgpyb290X2Vwb2NoGAMgASgNSACIAQESFgoJYXBwX2Vwb2NoGAQgASgNSAGIAQESFQoNbGF1bmNoX3RpY2tldBgFIAEoCRIYCg9ncHVfYm9vdF9yZWNvcmQY6AcgASgMEhkKEHBpbm5lZF9jYV9wdWJrZXkY/AcgASgMQg0KC19yb290X2Vwb2NoQgwKCl9hcHBfZXBvY2giugIKDkFwcEtleVJlc3BvbnNlEg8KB2NhX2NlcnQYASABKAkSFgoOZGlza19jcnlwdF9rZXkYAiABKAwSFQoNZW52X2NyeXB0X2tleRgDIAEoDBIQCghrMjU2X2tleRgEIAEoDBIWCg5rMjU2X3NpZ25hdHVyZRgFIAEoDBIVCg10cHJveHlfYXBwX2lkGAYgASgJEhYKDmdhdGV3YXlfYXBwX2lkGAcgASgJEhUKDW9zX2ltYWdlX2hhc2gYCCABKAwSEgoKcm9vdF9lcG9jaBgJIAEoDRIWCg5zZWFsZWRfZW52X2tleRgKIAEoDBIRCglhcHBfZXBvY2gYCyABKA0SOQoNZGVjbGFyZWRfa2V5cxjoByABKAsyGy5kc3RhY2sua21zLnYxLkRlY2xhcmVkS2V5c0IEkLUYASIdCgxEZWNsYXJlZEtleXMSDQoFbmFtZXMYASADKAkicAoQR2V0S21zS2V5UmVxdWVzdBIRCgl2bV9jb25maWcYASABKAkSFQoNbGF1bmNoX3RpY2tldBgCIAEoCRIYCg9yb290X2Vwb2NoX2hhc2gY/AcgASgMEhgKD2tub3dzX2xlYWtfbWFyaxj9ByABKAgirAEKDkttc0tleVJlc3BvbnNlEhMKC3RlbXBfY2Ffa2V5GAEgASgJEiQKBGtleXMYAiADKAsyFi5kc3RhY2sua21zLnYxLkttc0tleXMSIQoSc2VydmVkX3Jvb3RfaGFzaGVzGPwHIAMoDEIEkLUYARIcCg1zZXJ2ZWRfZXBvY2hzGP0HIAEoCUIEkLUYARIeCg9zZXR0aW5nc19kaWdlc3QY/gcgASgMQgSQtRgBIk4KB0ttc0tleXMSDgoGY2Ffa2V5GAEgASgJEhAKCGsyNTZfa2V5GAIgASgMEhkKC2F0dGVzdGF0aW9uGAMgASgMQgSQtRgBSgYI/AcQ/QciFwoFQXBwSWQSDgoGYXBwX2lkGAEgASgMIk4KFlNlYWxlZEVudlB1YktleVJlcXVlc3QSDgoGYXBwX2lkGAEgASgMEhYKCWFwcF9lcG9jaBgCIAEoDUgAiAEBQgwKCl9hcHBfZXBvY2giqgEKEVB1YmxpY0tleVJlc3BvbnNlEhIKCnB1YmxpY19rZXkYASABKAwSEQoJc2lnbmF0dXJlGAIgASgMEhEKCXRpbWVzdGFtcBgDIAEoBBIUCgxzaWduYXR1cmVfdjEYBCABKAwSFQoGbGVha2VkGPwHIAEoCEIEkLUYARIZCgp1bmNvbXBhcmVkGIAIIAEoCEIEkLUYAUoGCP8HEIAIUgt1bmNvbmZpcm1lZCL4AQoXU2VhbGVkRW52UHViS2V5UmVzcG9uc2USEgoKcHVibGljX2tleRgBIAEoDBISCgpyb290X2Vwb2NoGAIgASgNEhEKCXRpbWVzdGFtcBgDIAEoBBIRCglzaWduYXR1cmUYBCABKAwSEQoJYXBwX2Vwb2NoGAUgASgNEhUKBmxlYWtlZBj8ByABKAhCBJC1GAESGgoLbGVha19ub3RpY2UY/QcgASgMQgSQtRgBEhkKCnN1cGVyc2VkZWQY/gcgASgIQgSQtRgBEhkKCnVuY29tcGFyZWQYgAggASgIQgSQtRgBSgYI/wcQgAhSC3VuY29uZmlybWVkIsoGCg9HZXRNZXRhUmVzcG9uc2USDwoHY2FfY2VydBgBIAEoCRIZChFhbGxvd19hbnlfdXBncmFkZRgCIAEoCBITCgtrMjU2X3B1YmtleRgDIAEoDBI4Cg5ib290c3RyYXBfaW5mbxgEIAEoCzIgLmRzdGFjay5rbXMudjEuQm9vdHN0cmFwUmVzcG9uc2USDgoGaXNfZGV2GAUgASgIEhsKDmdhdGV3YXlfYXBwX2lkGAYgASgJSACIAQESIQoUa21zX2NvbnRyYWN0X2FkZHJlc3MYByABKAlIAYgBARIVCghjaGFpbl9pZBgIIAEoBEgCiAEBEiQKF2FwcF9hdXRoX2ltcGxlbWVudGF0aW9uGAkgASgJSAOIAQESOQoQYXVkaXRfY2hlY2twb2ludBjoByABKAsyHi5kc3RhY2sua21zLnYxLkF1ZGl0Q2hlY2twb2ludBI/ChZwZWVyX2F1ZGl0X2NoZWNrcG9pbnRzGOkHIAMoCzIeLmRzdGFjay5rbXMudjEuQXVkaXRDaGVja3BvaW50EiwKBmJhY2t1cBjqByABKAsyGy5kc3RhY2sua21zLnYxLkJhY2t1cFBvbGljeRIiChVvc19pbWFnZV92ZXJpZmljYXRpb24YCiABKAhIBIgBARIaCg1hdXRoX2FwaV9pbmZvGAsgASgJSAWIAQESIwoUZWFybGllcl9rMjU2X3B1YmtleXMY/QcgAygMQgSQtRgBEiEKEmxhdGVyX2syNTZfcHVia2V5cxj+ByADKAxCBJC1GAESHwoQaGVsZF9yb290X2hhc2hlcxj/ByADKAxCBJC1GAESJAoVbGFja3NfcmVnaXN0ZXJlZF9yb290GIAIIAEoCEIEkLUYARItCgdyZXBsaWNhGIEIIAEoCzIbLmRzdGFjay5rbXMudjEuUmVwbGljYVN0YXRlQhEKD19nYXRld2F5X2FwcF9pZEIXChVfa21zX2NvbnRyYWN0X2FkZHJlc3NCCwoJX2NoYWluX2lkQhoKGF9hcHBfYXV0aF9pbXBsZW1lbnRhdGlvbkIYChZfb3NfaW1hZ2VfdmVyaWZpY2F0aW9uQhAKDl9hdXRoX2FwaV9pbmZvSgYI/AcQ/QciiQEKDFJlcGxpY2FTdGF0ZRISCgpyb290X2Vwb2NoGAEgASgNEhUKDXBvbGljeV9kaWdlc3QYAiABKAkSFwoPc2V0dGluZ3NfZGlnZXN0GAMgASgMEhYKDmJhY2t1cF9yZWNlaXB0GAQgASgMEh0KD3BvbGljeV9yZXZpc2lvbhgFIAEoDUIEkLUYASKkAQoVRXhjaGFuZ2VFcG9jaHNSZXF1ZXN0EhIKCnJvb3RfZXBvY2gYASABKA0SDQoFbm9uY2UYAiABKAwSDwoHam91cm5hbBgDIAEoDBIQCghwb3NpdGlvbhgEIAEoDRIoCgRhcHBzGAUgAygLMhouZHN0YWNrLmttcy52MS5SZWNvcmRlZEFwcBILCgNtYWMYBiABKAwSDgoGd2FudGVkGAcgAygJIsgBChZFeGNoYW5nZUVwb2Noc1Jlc3BvbnNlEg8KB2pvdXJuYWwYASABKAwSEAoIcG9zaXRpb24YAiABKA0SEAoIaGFzX21vcmUYAyABKAgSKAoEYXBwcxgEIAMoCzIaLmRzdGFjay5rbXMudjEuUmVjb3JkZWRBcHASCwoDbWFjGAUgASgMEikKBWZvdW5kGAYgAygLMhouZHN0YWNrLmttcy52MS5SZWNvcmRlZEFwcBIXCg91bmxpc3RlZF9wb2xpY3kYByABKAwidQoLUmVjb3JkZWRBcHASDgoGYXBwX2lkGAEgASgMEhEKCWFwcF9lcG9jaBgCIAEoDRIQCghoYXNfbGVhaxgDIAEoCBIYChBsZWFrZWRfYXBwX2Vwb2NoGAQgASgNEhcKD2xlYWtlZF92ZXJzaW9ucxgFIAEoDCKMAQoPQXVkaXRDaGVja3BvaW50EgsKA2xvZxgBIAEoDBINCgVjb3VudBgCIAEoBBIMCgRoZWFkGAMgASgMEhEKCXRpbWVzdGFtcBgEIAEoBBIRCglzaWduYXR1cmUYBSABKAwSEgoKcHVibGljX2tleRgGIAEoDBIVCg1rZXlfc2lnbmF0dXJlGAcgASgMIm4KFUdldFRlbXBDYUNlcnRSZXNwb25zZRIUCgx0ZW1wX2NhX2NlcnQYASABKAkSEwoLdGVtcF9jYV9rZXkYAiABKAkSDwoHY2FfY2VydBgDIAEoCRIZCgpyb290X2xpbmtzGPwHIAMoCUIEkLUYASKaAQoPU2lnbkNlcnRSZXF1ZXN0EhMKC2FwaV92ZXJzaW9uGAEgASgNEgsKA2NzchgCIAEoDBIRCglzaWduYXR1cmUYAyABKAwSEQoJdm1fY29uZmlnGAQgASgJEhUKDWxhdW5jaF90aWNrZXQYBSABKAkSGAoPZ3B1X2Jvb3RfcmVjb3JkGOgHIAEoDBIOCgVwcm9vZhjpByABKAwiLQoQU2lnbkNlcnRSZXNwb25zZRIZChFjZXJ0aWZpY2F0ZV9jaGFpbhgBIAMoCSIqChlHZXRTZXNzaW9uRXZpZGVuY2VSZXF1ZXN0Eg0KBW5vbmNlGAEgASgMIiYKD1Nlc3Npb25FdmlkZW5jZRITCgthdHRlc3RhdGlvbhgBIAEoDCIhChBTZXNzaW9uQ2hhbGxlbmdlEg0KBW5vbmNlGAEgASgMIikKEkJpbmRTZXNzaW9uUmVxdWVzdBITCgthdHRlc3RhdGlvbhgBIAEoDCImChNCaW5kU2Vzc2lvblJlc3BvbnNlEg8KB3NlY29uZHMYASABKA0i4AEKDklkZW50aXR5QnVuZGxlEhQKDHRydXN0X2RvbWFpbhgBIAEoCRI1CgthdXRob3JpdGllcxgCIAMoCzIgLmRzdGFjay5rbXMudjEuSWRlbnRpdHlBdXRob3JpdHkSEgoKcm9vdF9lcG9jaBgDIAEoDRIVCg1zdmlkX2xpZmV0aW1lGAQgASgNEhEKCXRpbWVzdGFtcBgFIAEoBBIRCgljaGFsbGVuZ2UYBiABKAwSMAoMdG9rZW5faXNzdWVyGAcgASgLMhouZHN0YWNrLmttcy52MS5Ub2tlbklzc3VlciJTCgtUb2tlbklzc3VlchILCgN1cmwYASABKAkSEAoIbGlmZXRpbWUYAiABKA0SJQoEa2V5cxgDIAMoCzIXLmRzdGFjay5rbXMudjEuVG9rZW5LZXkiRQoIVG9rZW5LZXkSEgoKcm9vdF9lcG9jaBgBIAEoDRISCgpwdWJsaWNfa2V5GAIgASgMEhEKCXNpZ25hdHVyZRgDIAEoDCJPChFJZGVudGl0eUF1dGhvcml0eRISCgpyb290X2Vwb2NoGAEgASgNEhMKC2NlcnRpZmljYXRlGAIgASgMEhEKCXNpZ25hdHVyZRgDIAEoDCKzAQoQSXNzdWVTdmlkUmVxdWVzdBISCgpwdWJsaWNfa2V5GAEgASgMEhEKCWNoYWxsZW5nZRgCIAEoDBITCgthdHRlc3RhdGlvbhgDIAEoDBIRCglzaWduYXR1cmUYBCABKAwSEQoJdm1fY29uZmlnGAUgASgJEhUKDWxhdW5jaF90aWNrZXQYBiABKAkSFwoPZ3B1X2Jvb3RfcmVjb3JkGAcgASgMEg0KBXByb29mGAggASgMImoKEUlzc3VlU3ZpZFJlc3BvbnNlEhEKCXNwaWZmZV9pZBgBIAEoCRITCgtjZXJ0aWZpY2F0ZRgCIAEoDBItCgZidW5kbGUYAyABKAsyHS5kc3RhY2sua21zLnYxLklkZW50aXR5QnVuZGxlIqIBChNJc3N1ZUp3dFN2aWRSZXF1ZXN0EhEKCWF1ZGllbmNlcxgBIAMoCRIRCgljaGFsbGVuZ2UYAiABKAwSEwoLYXR0ZXN0YXRpb24YAyABKAwSEQoJdm1fY29uZmlnGAQgASgJEhUKDWxhdW5jaF90aWNrZXQYBSABKAkSFwoPZ3B1X2Jvb3RfcmVjb3JkGAYgASgMEg0KBXByb29mGAcgASgMIl8KFElzc3VlSnd0U3ZpZFJlc3BvbnNlEhEKCXNwaWZmZV9pZBgBIAEoCRINCgV0b2tlbhgCIAEoCRIRCglpc3N1ZWRfYXQYAyABKAQSEgoKZXhwaXJlc19hdBgEIAEoBDLWCQoDS01TEkUKBkdldEtleRIcLmRzdGFjay5rbXMudjEuR2V0S2V5UmVxdWVzdBodLmRzdGFjay5rbXMudjEuR2V0S2V5UmVzcG9uc2USSwoJR2V0QXBwS2V5Eh8uZHN0YWNrLmttcy52MS5HZXRBcHBLZXlSZXF1ZXN0Gh0uZHN0YWNrLmttcy52MS5BcHBLZXlSZXNwb25zZRJLCglHZXRLbXNLZXkSHy5kc3RhY2sua21zLnYxLkdldEttc0tleVJlcXVlc3QaHS5kc3RhY2sua21zLnYxLkttc0tleVJlc3BvbnNlElAKFkdldEFwcEVudkVuY3J5cHRQdWJLZXkSFC5kc3RhY2sua21zLnYxLkFwcElkGiAuZHN0YWNrLmttcy52MS5QdWJsaWNLZXlSZXNwb25zZRJjChJHZXRTZWFsZWRFbnZQdWJLZXkSJS5kc3RhY2sua21zLnYxLlNlYWxlZEVudlB1YktleVJlcXVlc3QaJi5kc3RhY2sua21zLnYxLlNlYWxlZEVudlB1YktleVJlc3BvbnNlEkEKB0dldE1ldGESFi5nb29nbGUucHJvdG9idWYuRW1wdHkaHi5kc3RhY2sua21zLnYxLkdldE1ldGFSZXNwb25zZRJNCg1HZXRUZW1wQ2FDZXJ0EhYuZ29vZ2xlLnByb3RvYnVmLkVtcHR5GiQuZHN0YWNrLmttcy52MS5HZXRUZW1wQ2FDZXJ0UmVzcG9uc2USSwoIU2lnbkNlcnQSHi5kc3RhY2sua21zLnYxLlNpZ25DZXJ0UmVxdWVzdBofLmRzdGFjay5rbXMudjEuU2lnbkNlcnRSZXNwb25zZRJeChJHZXRTZXNzaW9uRXZpZGVuY2USKC5kc3RhY2sua21zLnYxLkdldFNlc3Npb25FdmlkZW5jZVJlcXVlc3QaHi5kc3RhY2sua21zLnYxLlNlc3Npb25FdmlkZW5jZRJOChNHZXRTZXNzaW9uQ2hhbGxlbmdlEhYuZ29vZ2xlLnByb3RvYnVmLkVtcHR5Gh8uZHN0YWNrLmttcy52MS5TZXNzaW9uQ2hhbGxlbmdlElQKC0JpbmRTZXNzaW9uEiEuZHN0YWNrLmttcy52MS5CaW5kU2Vzc2lvblJlcXVlc3QaIi5kc3RhY2sua21zLnYxLkJpbmRTZXNzaW9uUmVzcG9uc2USSgoRR2V0SWRlbnRpdHlCdW5kbGUSFi5nb29nbGUucHJvdG9idWYuRW1wdHkaHS5kc3RhY2sua21zLnYxLklkZW50aXR5QnVuZGxlEk4KCUlzc3VlU3ZpZBIfLmRzdGFjay5rbXMudjEuSXNzdWVTdmlkUmVxdWVzdBogLmRzdGFjay5rbXMudjEuSXNzdWVTdmlkUmVzcG9uc2USVwoMSXNzdWVKd3RTdmlkEiIuZHN0YWNrLmttcy52MS5Jc3N1ZUp3dFN2aWRSZXF1ZXN0GiMuZHN0YWNrLmttcy52MS5Jc3N1ZUp3dFN2aWRSZXNwb25zZRJdCg5FeGNoYW5nZUVwb2NocxIkLmRzdGFjay5rbXMudjEuRXhjaGFuZ2VFcG9jaHNSZXF1ZXN0GiUuZHN0YWNrLmttcy52MS5FeGNoYW5nZUVwb2Noc1Jlc3BvbnNlMoQCCghSZWFkT25seRJBCgdHZXRNZXRhEhYuZ29vZ2xlLnByb3RvYnVmLkVtcHR5Gh4uZHN0YWNrLmttcy52MS5HZXRNZXRhUmVzcG9uc2USUAoWR2V0QXBwRW52RW5jcnlwdFB1YktleRIULmRzdGFjay5rbXMudjEuQXBwSWQaIC5kc3RhY2sua21zLnYxLlB1YmxpY0tleVJlc3BvbnNlEmMKEkdldFNlYWxlZEVudlB1YktleRIlLmRzdGFjay5rbXMudjEuU2VhbGVkRW52UHViS2V5UmVxdWVzdBomLmRzdGFjay5rbXMudjEuU2VhbGVkRW52UHViS2V5UmVzcG9uc2VCFVoTZHN0YWNrL2ttcy92MTtrbXN2MWIGcHJvdG8z", [file_dstack_kms_v1_backup, file_dstack_kms_v1_onboard, file_dstack_options_v1_options, file_google_protobuf_empty]);
 
 /**
  * GetKeyRequest names a key.
@@ -414,9 +414,9 @@ export type KmsKeys = Message<"dstack.kms.v1.KmsKeys"> & {
   k256Key: Uint8Array;
 
   /**
-   * Evidence of the machine that made the keys, if known. Compatible with upstream dstack in JSON only.
+   * Evidence of the machine that made the keys, if known.
    *
-   * @generated from field: bytes attestation = 1020;
+   * @generated from field: bytes attestation = 3;
    */
   attestation: Uint8Array;
 };
@@ -448,6 +448,35 @@ export type AppId = Message<"dstack.kms.v1.AppId"> & {
  */
 export const AppIdSchema: GenMessage<AppId> = /*@__PURE__*/
   messageDesc(file_dstack_kms_v1_kms, 8);
+
+/**
+ * SealedEnvPubKeyRequest names an application and one of its app epochs.
+ *
+ * @generated from message dstack.kms.v1.SealedEnvPubKeyRequest
+ */
+export type SealedEnvPubKeyRequest = Message<"dstack.kms.v1.SealedEnvPubKeyRequest"> & {
+  /**
+   * Application id, 20 bytes.
+   *
+   * @generated from field: bytes app_id = 1;
+   */
+  appId: Uint8Array;
+
+  /**
+   * The current app epoch if missing. The key of an earlier one is signed under another prefix, and is denied if it is
+   * compromised.
+   *
+   * @generated from field: optional uint32 app_epoch = 2;
+   */
+  appEpoch?: number | undefined;
+};
+
+/**
+ * Describes the message dstack.kms.v1.SealedEnvPubKeyRequest.
+ * Use `create(SealedEnvPubKeyRequestSchema)` to create a new message.
+ */
+export const SealedEnvPubKeyRequestSchema: GenMessage<SealedEnvPubKeyRequest> = /*@__PURE__*/
+  messageDesc(file_dstack_kms_v1_kms, 9);
 
 /**
  * PublicKeyResponse is a public key signed by the KMS root.
@@ -503,7 +532,7 @@ export type PublicKeyResponse = Message<"dstack.kms.v1.PublicKeyResponse"> & {
  * Use `create(PublicKeyResponseSchema)` to create a new message.
  */
 export const PublicKeyResponseSchema: GenMessage<PublicKeyResponse> = /*@__PURE__*/
-  messageDesc(file_dstack_kms_v1_kms, 9);
+  messageDesc(file_dstack_kms_v1_kms, 10);
 
 /**
  * SealedEnvPubKeyResponse is the public key that sealed environments are encrypted to, signed by the KMS root.
@@ -580,7 +609,7 @@ export type SealedEnvPubKeyResponse = Message<"dstack.kms.v1.SealedEnvPubKeyResp
  * Use `create(SealedEnvPubKeyResponseSchema)` to create a new message.
  */
 export const SealedEnvPubKeyResponseSchema: GenMessage<SealedEnvPubKeyResponse> = /*@__PURE__*/
-  messageDesc(file_dstack_kms_v1_kms, 10);
+  messageDesc(file_dstack_kms_v1_kms, 11);
 
 /**
  * GetMetaResponse describes a KMS.
@@ -680,11 +709,11 @@ export type GetMetaResponse = Message<"dstack.kms.v1.GetMetaResponse"> & {
   osImageVerification?: boolean | undefined;
 
   /**
-   * How the policy reads its chain, JSON as text. Compatible with upstream dstack in JSON only.
+   * How the policy reads its chain, JSON as text. Unset if the policy does not say.
    *
-   * @generated from field: string auth_api_info = 1020;
+   * @generated from field: optional string auth_api_info = 11;
    */
-  authApiInfo: string;
+  authApiInfo?: string | undefined;
 
   /**
    * secp256k1 public keys of the retired roots, from epoch 0 on. Their number is the current root epoch.
@@ -728,7 +757,7 @@ export type GetMetaResponse = Message<"dstack.kms.v1.GetMetaResponse"> & {
  * Use `create(GetMetaResponseSchema)` to create a new message.
  */
 export const GetMetaResponseSchema: GenMessage<GetMetaResponse> = /*@__PURE__*/
-  messageDesc(file_dstack_kms_v1_kms, 11);
+  messageDesc(file_dstack_kms_v1_kms, 12);
 
 /**
  * ReplicaState has digests of what must be equal on all replicas. They find mistakes, and prove nothing.
@@ -777,7 +806,7 @@ export type ReplicaState = Message<"dstack.kms.v1.ReplicaState"> & {
  * Use `create(ReplicaStateSchema)` to create a new message.
  */
 export const ReplicaStateSchema: GenMessage<ReplicaState> = /*@__PURE__*/
-  messageDesc(file_dstack_kms_v1_kms, 12);
+  messageDesc(file_dstack_kms_v1_kms, 13);
 
 /**
  * ExchangeEpochsRequest brings the caller's changes, and asks for those of this KMS.
@@ -840,7 +869,7 @@ export type ExchangeEpochsRequest = Message<"dstack.kms.v1.ExchangeEpochsRequest
  * Use `create(ExchangeEpochsRequestSchema)` to create a new message.
  */
 export const ExchangeEpochsRequestSchema: GenMessage<ExchangeEpochsRequest> = /*@__PURE__*/
-  messageDesc(file_dstack_kms_v1_kms, 13);
+  messageDesc(file_dstack_kms_v1_kms, 14);
 
 /**
  * ExchangeEpochsResponse has the changes from the requested position on.
@@ -903,7 +932,7 @@ export type ExchangeEpochsResponse = Message<"dstack.kms.v1.ExchangeEpochsRespon
  * Use `create(ExchangeEpochsResponseSchema)` to create a new message.
  */
 export const ExchangeEpochsResponseSchema: GenMessage<ExchangeEpochsResponse> = /*@__PURE__*/
-  messageDesc(file_dstack_kms_v1_kms, 14);
+  messageDesc(file_dstack_kms_v1_kms, 15);
 
 /**
  * RecordedApp is what a replica has on record of one application now.
@@ -952,7 +981,7 @@ export type RecordedApp = Message<"dstack.kms.v1.RecordedApp"> & {
  * Use `create(RecordedAppSchema)` to create a new message.
  */
 export const RecordedAppSchema: GenMessage<RecordedApp> = /*@__PURE__*/
-  messageDesc(file_dstack_kms_v1_kms, 15);
+  messageDesc(file_dstack_kms_v1_kms, 16);
 
 /**
  * AuditCheckpoint says how far the log of released keys and certificates had got. Whoever keeps it can show later that the log
@@ -1016,7 +1045,7 @@ export type AuditCheckpoint = Message<"dstack.kms.v1.AuditCheckpoint"> & {
  * Use `create(AuditCheckpointSchema)` to create a new message.
  */
 export const AuditCheckpointSchema: GenMessage<AuditCheckpoint> = /*@__PURE__*/
-  messageDesc(file_dstack_kms_v1_kms, 16);
+  messageDesc(file_dstack_kms_v1_kms, 17);
 
 /**
  * GetTempCaCertResponse is the temporary CA.
@@ -1058,7 +1087,7 @@ export type GetTempCaCertResponse = Message<"dstack.kms.v1.GetTempCaCertResponse
  * Use `create(GetTempCaCertResponseSchema)` to create a new message.
  */
 export const GetTempCaCertResponseSchema: GenMessage<GetTempCaCertResponse> = /*@__PURE__*/
-  messageDesc(file_dstack_kms_v1_kms, 17);
+  messageDesc(file_dstack_kms_v1_kms, 18);
 
 /**
  * SignCertRequest is a certificate request with evidence.
@@ -1123,7 +1152,7 @@ export type SignCertRequest = Message<"dstack.kms.v1.SignCertRequest"> & {
  * Use `create(SignCertRequestSchema)` to create a new message.
  */
 export const SignCertRequestSchema: GenMessage<SignCertRequest> = /*@__PURE__*/
-  messageDesc(file_dstack_kms_v1_kms, 18);
+  messageDesc(file_dstack_kms_v1_kms, 19);
 
 /**
  * SignCertResponse is a certificate.
@@ -1144,7 +1173,7 @@ export type SignCertResponse = Message<"dstack.kms.v1.SignCertResponse"> & {
  * Use `create(SignCertResponseSchema)` to create a new message.
  */
 export const SignCertResponseSchema: GenMessage<SignCertResponse> = /*@__PURE__*/
-  messageDesc(file_dstack_kms_v1_kms, 19);
+  messageDesc(file_dstack_kms_v1_kms, 20);
 
 /**
  * GetSessionEvidenceRequest asks for evidence of the KMS for this connection.
@@ -1165,7 +1194,7 @@ export type GetSessionEvidenceRequest = Message<"dstack.kms.v1.GetSessionEvidenc
  * Use `create(GetSessionEvidenceRequestSchema)` to create a new message.
  */
 export const GetSessionEvidenceRequestSchema: GenMessage<GetSessionEvidenceRequest> = /*@__PURE__*/
-  messageDesc(file_dstack_kms_v1_kms, 20);
+  messageDesc(file_dstack_kms_v1_kms, 21);
 
 /**
  * SessionEvidence is evidence for one connection.
@@ -1186,7 +1215,7 @@ export type SessionEvidence = Message<"dstack.kms.v1.SessionEvidence"> & {
  * Use `create(SessionEvidenceSchema)` to create a new message.
  */
 export const SessionEvidenceSchema: GenMessage<SessionEvidence> = /*@__PURE__*/
-  messageDesc(file_dstack_kms_v1_kms, 21);
+  messageDesc(file_dstack_kms_v1_kms, 22);
 
 /**
  * SessionChallenge is what the caller's evidence has to be made over.
@@ -1207,7 +1236,7 @@ export type SessionChallenge = Message<"dstack.kms.v1.SessionChallenge"> & {
  * Use `create(SessionChallengeSchema)` to create a new message.
  */
 export const SessionChallengeSchema: GenMessage<SessionChallenge> = /*@__PURE__*/
-  messageDesc(file_dstack_kms_v1_kms, 22);
+  messageDesc(file_dstack_kms_v1_kms, 23);
 
 /**
  * BindSessionRequest answers a SessionChallenge.
@@ -1229,7 +1258,7 @@ export type BindSessionRequest = Message<"dstack.kms.v1.BindSessionRequest"> & {
  * Use `create(BindSessionRequestSchema)` to create a new message.
  */
 export const BindSessionRequestSchema: GenMessage<BindSessionRequest> = /*@__PURE__*/
-  messageDesc(file_dstack_kms_v1_kms, 23);
+  messageDesc(file_dstack_kms_v1_kms, 24);
 
 /**
  * BindSessionResponse says that the session is bound.
@@ -1250,7 +1279,7 @@ export type BindSessionResponse = Message<"dstack.kms.v1.BindSessionResponse"> &
  * Use `create(BindSessionResponseSchema)` to create a new message.
  */
 export const BindSessionResponseSchema: GenMessage<BindSessionResponse> = /*@__PURE__*/
-  messageDesc(file_dstack_kms_v1_kms, 24);
+  messageDesc(file_dstack_kms_v1_kms, 25);
 
 /**
  * IdentityBundle is what verifies the SVIDs of applications.
@@ -1313,7 +1342,7 @@ export type IdentityBundle = Message<"dstack.kms.v1.IdentityBundle"> & {
  * Use `create(IdentityBundleSchema)` to create a new message.
  */
 export const IdentityBundleSchema: GenMessage<IdentityBundle> = /*@__PURE__*/
-  messageDesc(file_dstack_kms_v1_kms, 25);
+  messageDesc(file_dstack_kms_v1_kms, 26);
 
 /**
  * TokenIssuer is what verifies JWT-SVIDs.
@@ -1348,7 +1377,7 @@ export type TokenIssuer = Message<"dstack.kms.v1.TokenIssuer"> & {
  * Use `create(TokenIssuerSchema)` to create a new message.
  */
 export const TokenIssuerSchema: GenMessage<TokenIssuer> = /*@__PURE__*/
-  messageDesc(file_dstack_kms_v1_kms, 26);
+  messageDesc(file_dstack_kms_v1_kms, 27);
 
 /**
  * TokenKey is the key that signs the tokens of one root epoch.
@@ -1383,7 +1412,7 @@ export type TokenKey = Message<"dstack.kms.v1.TokenKey"> & {
  * Use `create(TokenKeySchema)` to create a new message.
  */
 export const TokenKeySchema: GenMessage<TokenKey> = /*@__PURE__*/
-  messageDesc(file_dstack_kms_v1_kms, 27);
+  messageDesc(file_dstack_kms_v1_kms, 28);
 
 /**
  * IdentityAuthority is the identity CA of one root epoch.
@@ -1418,7 +1447,7 @@ export type IdentityAuthority = Message<"dstack.kms.v1.IdentityAuthority"> & {
  * Use `create(IdentityAuthoritySchema)` to create a new message.
  */
 export const IdentityAuthoritySchema: GenMessage<IdentityAuthority> = /*@__PURE__*/
-  messageDesc(file_dstack_kms_v1_kms, 28);
+  messageDesc(file_dstack_kms_v1_kms, 29);
 
 /**
  * IssueSvidRequest proves that an application holds a key now.
@@ -1488,7 +1517,7 @@ export type IssueSvidRequest = Message<"dstack.kms.v1.IssueSvidRequest"> & {
  * Use `create(IssueSvidRequestSchema)` to create a new message.
  */
 export const IssueSvidRequestSchema: GenMessage<IssueSvidRequest> = /*@__PURE__*/
-  messageDesc(file_dstack_kms_v1_kms, 29);
+  messageDesc(file_dstack_kms_v1_kms, 30);
 
 /**
  * IssueSvidResponse is an X.509-SVID.
@@ -1523,7 +1552,7 @@ export type IssueSvidResponse = Message<"dstack.kms.v1.IssueSvidResponse"> & {
  * Use `create(IssueSvidResponseSchema)` to create a new message.
  */
 export const IssueSvidResponseSchema: GenMessage<IssueSvidResponse> = /*@__PURE__*/
-  messageDesc(file_dstack_kms_v1_kms, 30);
+  messageDesc(file_dstack_kms_v1_kms, 31);
 
 /**
  * IssueJwtSvidRequest proves that an application runs now, and asks for these audiences.
@@ -1587,7 +1616,7 @@ export type IssueJwtSvidRequest = Message<"dstack.kms.v1.IssueJwtSvidRequest"> &
  * Use `create(IssueJwtSvidRequestSchema)` to create a new message.
  */
 export const IssueJwtSvidRequestSchema: GenMessage<IssueJwtSvidRequest> = /*@__PURE__*/
-  messageDesc(file_dstack_kms_v1_kms, 31);
+  messageDesc(file_dstack_kms_v1_kms, 32);
 
 /**
  * IssueJwtSvidResponse is a JWT-SVID.
@@ -1629,7 +1658,7 @@ export type IssueJwtSvidResponse = Message<"dstack.kms.v1.IssueJwtSvidResponse">
  * Use `create(IssueJwtSvidResponseSchema)` to create a new message.
  */
 export const IssueJwtSvidResponseSchema: GenMessage<IssueJwtSvidResponse> = /*@__PURE__*/
-  messageDesc(file_dstack_kms_v1_kms, 32);
+  messageDesc(file_dstack_kms_v1_kms, 33);
 
 /**
  * KMS gives keys to workloads whose evidence it verified. The caller's evidence is the attestation in the
@@ -1689,7 +1718,7 @@ export const KMS: GenService<{
    */
   getSealedEnvPubKey: {
     methodKind: "unary";
-    input: typeof AppIdSchema;
+    input: typeof SealedEnvPubKeyRequestSchema;
     output: typeof SealedEnvPubKeyResponseSchema;
   },
   /**
@@ -1837,7 +1866,7 @@ export const ReadOnly: GenService<{
    */
   getSealedEnvPubKey: {
     methodKind: "unary";
-    input: typeof AppIdSchema;
+    input: typeof SealedEnvPubKeyRequestSchema;
     output: typeof SealedEnvPubKeyResponseSchema;
   },
 }> = /*@__PURE__*/

@@ -14,7 +14,7 @@ export const file_dstack_verifier_v1_verifier: GenFile = /*@__PURE__*/
 
 /**
  * VerifyRequest is evidence and what the caller expects of it. No expectation goes unchecked: an unknown field is an
- * error, and so is an expectation that is present but empty or null. Expected values are hex in every encoding.
+ * error, and so is an expectation that is present but empty. A null is an absent field. Expected values are hex in every encoding.
  *
  * @generated from message dstack.verifier.v1.VerifyRequest
  */
