@@ -1,4 +1,4 @@
-import { KEY_PROVIDER_KINDS, KEY_PROVIDERS } from '../attestation/key-providers.js';
+import { KEY_PROVIDERS, KNOWN_PROVIDERS } from '../attestation/key-providers.js';
 import { shortQuote } from '../lib/encoding/printable.js';
 import { hex } from '../lib/encoding/hex.js';
 import type { JsonFields } from '../lib/encoding/json-fields.js';
@@ -10,7 +10,9 @@ import type { ResponseOf } from './messages.js';
  */
 export type KeyProvider =
   /** `key`: PKCS#8 PEM of the application CA. */
-  | { readonly kind: 'none' | 'sev-snp'; readonly key: string }
+  | { readonly kind: 'none' | 'sev-snp' | 'tdx-seal'; readonly key: string }
+  /** A provider that this release does not know, under its `tag` in the keys file. */
+  | { readonly kind: 'other'; readonly tag: string; readonly key: string }
   /** `mr`: measurement of the local key provider's enclave. */
   | { readonly kind: 'local'; readonly key: string; readonly mr: Uint8Array }
   | { readonly kind: 'tpm'; readonly key: string; readonly pubkey: Uint8Array }
@@ -132,20 +134,27 @@ export function keyProviderId(provided: KeyProvider): Uint8Array {
     case 'none':
     case 'tpm':
     case 'sev-snp':
+    case 'tdx-seal':
+    case 'other':
       return new Uint8Array();
   }
 }
 
+/** The provider's name in a compose file. For an unknown one, it is guessed from the tag, as `tdx-seal` from `TdxSeal`. */
+export const keyProviderName = (provided: KeyProvider): string =>
+  provided.kind === 'other' ? provided.tag.replaceAll(/\B(?=[A-Z])/g, '-').toLowerCase() : provided.kind;
+
 function provider(file: JsonFields): KeyProvider {
   const tagged = file.object('key_provider');
   const [tag, ...more] = tagged.keys;
-  const known = KEY_PROVIDER_KINDS.map((one) => KEY_PROVIDERS[one].tags[0]).join(', ');
-  if (tag === undefined || more.length > 0) throw file.refusal('key_provider', `must be exactly one of ${known}`);
+  if (tag === undefined || more.length > 0)
+    throw file.refusal('key_provider', 'must have exactly one member, such as Kms');
   const body = tagged.object(tag);
-  const kind = KEY_PROVIDER_KINDS.find((one) => KEY_PROVIDERS[one].tags.some((name) => name === tag));
+  const kind = KNOWN_PROVIDERS.find((one) => KEY_PROVIDERS[one].tags.some((name) => name === tag));
   switch (kind) {
     case 'none':
     case 'sev-snp':
+    case 'tdx-seal':
       return { kind, key: body.string('key') };
     case 'local':
       return { kind, key: body.string('key'), mr: body.hex('mr', null) };
@@ -160,15 +169,19 @@ function provider(file: JsonFields): KeyProvider {
         ...(body.has('tmp_ca_cert') ? { tmpCaCert: body.string('tmp_ca_cert') } : {}),
       };
     case undefined:
-      throw file.refusal('key_provider', `must be one of ${known}, not ${shortQuote(tag)}`);
+      // Every provider but a KMS leaves the key of a local CA here, and the agent needs nothing else of it.
+      if (/^[A-Z]\w{0,63}$/.test(tag) && body.has('key')) return { kind: 'other', tag, key: body.string('key') };
+      throw file.refusal('key_provider', `names the unknown provider ${shortQuote(tag)}, without the key of a CA`);
   }
 }
 
 function providerJson({ keyProvider: provided, rootEpoch = 0, appEpoch = 0, epochsUnknown }: AppKeys): unknown {
-  const [tag] = KEY_PROVIDERS[provided.kind].tags;
+  const tag = provided.kind === 'other' ? provided.tag : KEY_PROVIDERS[provided.kind].tags[0];
   switch (provided.kind) {
     case 'none':
     case 'sev-snp':
+    case 'tdx-seal':
+    case 'other':
       return { [tag]: { key: provided.key } };
     case 'local':
       return { [tag]: { key: provided.key, mr: hex(provided.mr) } };

@@ -1,4 +1,4 @@
-import { type KeyProviderKind, providerOfCompose } from '../attestation/key-providers.js';
+import { providerOfCompose } from '../attestation/key-providers.js';
 import { eventLogVersion } from '../attestation/launch/compose-digests.js';
 import { allowedEntries, checkRules } from '../lib/crypto/sealed-env/allowed-envs.js';
 import { sha256 } from '../lib/crypto/sha256.js';
@@ -20,7 +20,7 @@ export interface AppCompose {
   readonly publicLogs: boolean;
   /** True shows figures of the machine to the public. */
   readonly publicSysinfo: boolean;
-  readonly keyProvider: KeyProviderKind;
+  readonly keyProvider: string;
   /**
    * Pin of the key provider: SubjectPublicKeyInfo of the KMS root, enclave measurement of a local provider; empty for
    * none.

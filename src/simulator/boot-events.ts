@@ -1,5 +1,4 @@
 import { appEpochPayload } from '../attestation/evidence/app-epoch.js';
-import type { MeasuredProvider } from '../attestation/key-providers.js';
 import type { RuntimeEvent } from '../attestation/evidence/attestation.js';
 
 /** The application facts that boot provisioning measures. */
@@ -11,7 +10,7 @@ export interface DevelopmentApp {
   /** 20 bytes, or empty for an application without instance ids. */
   readonly instanceId: Uint8Array;
   /** Source of the keys; null while provisioning has not reached that step, which emits the later events itself. */
-  readonly keyProvider: { readonly name: MeasuredProvider; readonly id: string } | null;
+  readonly keyProvider: { readonly name: string; readonly id: string } | null;
   /** Measured after the key provider, and on SEV-SNP at launch; missing for a guest that measures none. */
   readonly appEpoch?: number | undefined;
   /** e.g. `zfs`; read only when there is a key provider. */

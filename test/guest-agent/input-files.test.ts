@@ -49,7 +49,7 @@ describe('parseAppKeys', () => {
     ['no CA', { ca_cert: undefined }],
     ['no provider', { key_provider: undefined }],
     ['two providers', { key_provider: { None: { key: 'k' }, Tpm: { key: 'k', pubkey: '' } } }],
-    ['an unknown provider', { key_provider: { Other: {} } }],
+    ['an unknown provider without a CA key', { key_provider: { Other: {} } }],
     ['a provider without its fields', { key_provider: { Kms: { url: 'u' } } }],
   ])('refuses %s', (_what, change) => {
     expect(() => parseAppKeys(withKeys(change))).toThrow(invalid);
@@ -87,6 +87,8 @@ describe('parseAppCompose', () => {
     [{ kms_enabled: true, local_key_provider_enabled: true }, 'kms'],
     [{ local_key_provider_enabled: true }, 'local'],
     [{ key_provider: 'tpm', kms_enabled: true }, 'tpm'],
+    [{ key_provider: 'tdx-seal' }, 'tdx-seal'],
+    [{ key_provider: 'future', kms_enabled: true, key_provider_id: null }, 'future'],
     [{ key_provider: null, kms_enabled: true }, 'kms'],
   ])('reads the key provider of %j as %s', (value, provider) => {
     expect(compose(value).keyProvider).toBe(provider);
@@ -107,7 +109,7 @@ describe('parseAppCompose', () => {
     [{ name: undefined }],
     [{ runner: 1 }],
     [{ public_tcbinfo: 'yes' }],
-    [{ key_provider: 'other' }],
+    [{ key_provider: 'KMS' }],
     [{ key_provider_id: '0x00' }],
     [{ event_log_version: 3 }],
   ])('refuses %j', (value) => {
@@ -168,6 +170,19 @@ it('a keys file of another KMS than the pinned one is refused', () => {
   expect(() => checkProvider({ ...fixtureKeys(), keyProvider }, { config, compose })).toThrow(
     refusedWith('CONFIG_INVALID', 'Unexpected key provider id: 04, expected: 05'),
   );
+});
+
+it.each([
+  ['future', null],
+  ['kms', 'of key provider "future-seal"'],
+  ['other', null],
+  ['tpm', 'of key provider "future-seal"'],
+])('a keys file of an unknown provider fits only a compose file with an unknown one: %s', (name, refusal) => {
+  const config = agentDirectory({ compose: { key_provider: name, key_provider_id: '05' } }).config();
+  const keys = { ...fixtureKeys(), keyProvider: { kind: 'other', tag: 'FutureSeal', key: '' } } as const;
+  const check = (): void => checkProvider(keys, { config, compose: readCompose(config, () => undefined) });
+  if (refusal === null) expect(check).not.toThrow();
+  else expect(check).toThrow(refusedWith('CONFIG_INVALID', refusal));
 });
 
 it('a keys file that cannot be written is named', async () => {

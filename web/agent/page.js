@@ -31,6 +31,7 @@ const KEY_PROVIDERS = {
   'local-sgx': ["The host's local key provider", 'its measurement'],
   tpm: ["The machine's TPM", 'its id'],
   'sev-snp': ["The machine's AMD processor", 'its id'],
+  'tdx-seal': ["The machine's TDX module", 'its id'],
   none: ['None', 'its id'],
 };
 
@@ -172,7 +173,7 @@ function readableCompose(json) {
 function readableProvider(json) {
   if (json === '') return '';
   const { name, id } = JSON.parse(json);
-  const [provider, what] = KEY_PROVIDERS[name] ?? [name, 'its id'];
+  const [provider, what] = Object.hasOwn(KEY_PROVIDERS, name) ? KEY_PROVIDERS[name] : [name, 'its id'];
   return id === '' ? provider : `${provider}; ${what} ends in ${caKeyEnd(id)}`;
 }
 

@@ -1,6 +1,6 @@
 import { createHash } from 'node:crypto';
 import { setTimeout as delay } from 'node:timers/promises';
-import { KEY_PROVIDERS } from '../../attestation/key-providers.js';
+import { measuredName } from '../../attestation/key-providers.js';
 import type { EvidenceSource } from '../../attestation/evidence/evidence-source.js';
 import { osImageHashOf } from '../../attestation/evidence/vm-config.js';
 import { MAX_ATTESTATION_BYTES } from '../../attestation/wire/limits.js';
@@ -58,7 +58,7 @@ export function developmentPlatform({ core, compose, vmConfig, clock }: Platform
     composeHash: compose.hash,
     instanceId: instanceIdOf(seed, appId, compose),
     gpuEvent: gpus?.boot.event,
-    keyProvider: { name: KEY_PROVIDERS[compose.keyProvider].measured, id: hex(compose.keyProviderId) },
+    keyProvider: { name: measuredName(compose.keyProvider), id: hex(compose.keyProviderId) },
     tdxQuoteFormat: core.simulator.tdxQuoteFormat,
     snpReportVersion: core.simulator.snpReportVersion,
     eventVersion: compose.eventLogVersion,

@@ -2,7 +2,7 @@ import { parseHex } from '../../lib/encoding/hex.js';
 import { isJsonObject } from '../../lib/encoding/json-fields.js';
 import { readJson } from '../../lib/encoding/json.js';
 import { tryRead } from '../../lib/errors/format-error.js';
-import { KEY_PROVIDERS, type MeasuredProvider } from '../key-providers.js';
+import { isKnownProvider, KEY_PROVIDERS, providerMeasuredAs } from '../key-providers.js';
 
 /** The root CA key of the KMS that a `key-provider` event names; null for any other provider. */
 export function kmsRootIn(payload: Uint8Array | string): Uint8Array | null {
@@ -17,6 +17,12 @@ export const namesKms = (payload: Uint8Array | string): boolean => providerIn(pa
 export const namesLocalProvider = (payload: Uint8Array | string): boolean =>
   providerIn(payload, KEY_PROVIDERS.local.measured) !== null;
 
+/** The name in a `key-provider` event if this release does not know that provider, and otherwise null. */
+export function unknownProviderIn(payload: Uint8Array | string): string | null {
+  const name = objectIn(payload)?.['name'];
+  return typeof name === 'string' && !isKnownProvider(providerMeasuredAs(name)) ? name : null;
+}
+
 /** The reason why `kmsRootIn` finds none. */
 export function whyNoKmsRoot(payload: Uint8Array | string): string {
   return namesKms(payload)
@@ -24,7 +30,12 @@ export function whyNoKmsRoot(payload: Uint8Array | string): string {
     : 'the evidence names no KMS as the source of its keys';
 }
 
-function providerIn(payload: Uint8Array | string, name: MeasuredProvider): Readonly<Record<string, unknown>> | null {
+function providerIn(payload: Uint8Array | string, name: string): Readonly<Record<string, unknown>> | null {
+  const provider = objectIn(payload);
+  return provider?.['name'] === name ? provider : null;
+}
+
+function objectIn(payload: Uint8Array | string): Readonly<Record<string, unknown>> | null {
   const provider = tryRead(() => readJson(payload));
-  return isJsonObject(provider) && provider['name'] === name ? provider : null;
+  return isJsonObject(provider) ? provider : null;
 }

@@ -30,5 +30,7 @@ function canonicalPolicy(requirements: JsonFields | null): string {
   if (policy === null) return '{}';
   const nested = policy.keys.find((key) => policy.value(key) instanceof Object);
   if (nested !== undefined) throw policy.refusal(nested, 'is a list or an object');
-  return JSON.stringify(requirements?.value('gpu_policy'), policy.keys.toSorted());
+  // The digest is of the JSON as it was written, so here a null member counts.
+  const written = requirements?.value('gpu_policy') as object;
+  return JSON.stringify(written, Object.keys(written).toSorted());
 }

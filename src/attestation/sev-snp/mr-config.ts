@@ -4,7 +4,7 @@ import { sha256 } from '../../lib/crypto/sha256.js';
 import { hex, parseHex } from '../../lib/encoding/hex.js';
 import { JsonFields } from '../../lib/encoding/json-fields.js';
 import { VerificationError } from '../../lib/errors/verification-error.js';
-import { KEY_PROVIDERS, type MeasuredProvider, namedProvider, providerMeasuredAs } from '../key-providers.js';
+import { measuredName, namedProvider, providerMeasuredAs } from '../key-providers.js';
 
 const DOMAIN = Buffer.from('dstack-mr-config-v3:\0', 'latin1');
 /** Of the document, in errors. */
@@ -44,7 +44,7 @@ export interface MrConfig {
   /** 32 bytes each; null when the document does not bind them. */
   readonly initScriptHashes: readonly Uint8Array[] | null;
   /** Name as in the `key-provider` event. */
-  readonly keyProvider: MeasuredProvider;
+  readonly keyProvider: string;
   readonly keyProviderId: Uint8Array;
 }
 
@@ -84,7 +84,7 @@ export function parseMrConfig(document: string): MrConfig & { readonly gpuPolicy
   if (typeof version !== 'number') throw fields.refusal('version', 'is missing or not a number');
   if (version !== VERSION)
     throw fields.refusal('version', `${version} is unknown to this release, which reads version ${VERSION}`);
-  const keyProvider = KEY_PROVIDERS[namedProvider(fields)].measured;
+  const keyProvider = measuredName(namedProvider(fields));
   const gpuPolicyHash = optionalHex(fields, 'gpu_policy_hash', 32);
   const composeHash = optionalHex(fields, 'compose_hash', 32);
   if (composeHash.length === 0) throw fields.refusal('compose_hash', 'is missing');

@@ -7,7 +7,7 @@ import { readJson } from '../../lib/encoding/json.js';
 import { AppraisalError } from '../../lib/errors/appraisal-error.js';
 import { tryRead } from '../../lib/errors/format-error.js';
 import type { AppInfo } from '../../lib/x509/app-info-extension.js';
-import { kmsRootIn, namesKms, namesLocalProvider, whyNoKmsRoot } from '../event-log/kms-root.js';
+import { kmsRootIn, namesKms, namesLocalProvider, unknownProviderIn, whyNoKmsRoot } from '../event-log/kms-root.js';
 import type { ExpectedBytes } from './expected-values.js';
 import type { Check } from './verdict.js';
 
@@ -17,7 +17,7 @@ export const LOCAL_PROVIDER = 'local-provider';
 
 /**
  * The check `kms-root`, unless the machine has no KMS or the expected measurement covers its root. It is a warning if
- * nothing says which KMS or local key provider is right.
+ * nothing says which KMS or local key provider is right. For an unknown provider it is not made, and has that name.
  * @param application null unless a hardware signature covers it
  * @param composeFile the verifier's copy, if it has one
  */
@@ -30,6 +30,8 @@ export function kmsChecks(
   const root = kmsRootIn(provider);
   if (kmsRoot !== null) return [root === null ? refused(null, whyNoKmsRoot(provider)) : compared(root, kmsRoot)];
   if (application === null) return [];
+  const unknown = unknownProviderIn(provider);
+  if (unknown !== null) return [{ name, tier: 'none', value: unknown, refusal: null }];
   const isMeasured = composeFile !== null && equalBytes(sha256(composeFile), application.composeHash);
   const pin = isMeasured ? pinIn(composeFile) : null;
   // The host runs the local provider. No option names one, so only the compose file can show that it is not pinned.

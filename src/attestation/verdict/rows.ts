@@ -1,3 +1,4 @@
+import { shortQuote } from '../../lib/encoding/printable.js';
 import { messageChain } from '../../lib/errors/base.js';
 import { behindText } from '../dcap/components-behind.js';
 import { checkOf, type Findings, firstRefusal, isEnclave } from './check.js';
@@ -200,6 +201,8 @@ function platform(check: Check, project: Check): Row {
 
 /** The last digits: all P-256 public keys begin alike. */
 function kms(check: Check): Row {
+  if (check.tier === 'none' && check.value !== null)
+    return notChecked('KMS', `none; this release does not know the key provider ${shortQuote(String(check.value))}`);
   if (check.tier === 'none') return notChecked('KMS', 'an enclave does not measure it: only its image can pin a root');
   if (check.value === LOCAL_PROVIDER && check.refusal === null)
     return plain('KMS', check, 'none, and the local key provider is not pinned: the host may run its own');

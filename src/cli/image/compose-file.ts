@@ -1,4 +1,4 @@
-import { KEY_PROVIDERS, type MeasuredProvider, providerOfCompose } from '../../attestation/key-providers.js';
+import { measuredName, providerOfCompose } from '../../attestation/key-providers.js';
 import { eventLogVersion, gpuPolicyHash, initScriptHashes } from '../../attestation/launch/compose-digests.js';
 import { sha256 } from '../../lib/crypto/sha256.js';
 import { JsonFields } from '../../lib/encoding/json-fields.js';
@@ -14,7 +14,7 @@ export interface MeasuredCompose {
   /** SHA-256 of each. */
   readonly initScripts: readonly Uint8Array[];
   /** Name as in the `key-provider` event. */
-  readonly keyProvider: MeasuredProvider;
+  readonly keyProvider: string;
   /** The key provider it insists on; empty for any. */
   readonly keyProviderId: Uint8Array;
   /** Each start of the machine then measures something random. */
@@ -23,6 +23,8 @@ export interface MeasuredCompose {
   readonly gpuPolicyHash: Uint8Array;
   /** False if that policy turns the attestation of GPUs off. */
   readonly attestsGpus: boolean;
+  /** On SEV-SNP, the VMM then turns Secure TSC on, from upstream dstack 0.6.7 on. */
+  readonly wantsSecureTime: boolean;
   readonly storage: string;
   readonly manifestVersion: number;
   readonly eventVersion: 1 | 2;
@@ -38,11 +40,12 @@ export function readCompose(file: Uint8Array): MeasuredCompose {
   return {
     hash: sha256(file),
     initScripts: initScriptHashes(fields),
-    keyProvider: KEY_PROVIDERS[providerOfCompose(fields)].measured,
+    keyProvider: measuredName(providerOfCompose(fields)),
     keyProviderId: fields.has('key_provider_id') ? fields.hex('key_provider_id', null) : new Uint8Array(),
     hasInstanceId: !fields.boolean('no_instance_id', false),
     gpuPolicyHash: gpuPolicyHash(fields),
     attestsGpus: requirements?.optionalObject('gpu_policy')?.boolean('attest_gpu', true) ?? true,
+    wantsSecureTime: fields.boolean('secure_time', true),
     storage: fields.optionalString('storage_fs') ?? 'zfs',
     manifestVersion: Number(fields.value('manifest_version')),
     eventVersion: eventLogVersion(fields),

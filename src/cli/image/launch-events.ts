@@ -1,5 +1,5 @@
 import { type BootEventName, isBootEvent } from '../../attestation/event-log/boot-event-names.js';
-import { KEY_PROVIDERS, providerMeasuredAs } from '../../attestation/key-providers.js';
+import { KEY_PROVIDERS } from '../../attestation/key-providers.js';
 import type { RuntimeEvent } from '../../attestation/evidence/attestation.js';
 import { hex } from '../../lib/encoding/hex.js';
 import { CommandError } from '../../lib/errors/command-error.js';
@@ -54,7 +54,7 @@ function payloadsOf({
   keyProviderId,
   mrKms,
 }: Launch): Readonly<Record<BootEventName, Payloads>> {
-  const { hasId } = KEY_PROVIDERS[providerMeasuredAs(compose.keyProvider)];
+  const hasId = Object.values(KEY_PROVIDERS).some((one) => one.measured === compose.keyProvider && one.hasId);
   return {
     'system-preparing': [''],
     'app-id': [appId],

@@ -1,6 +1,6 @@
 import { existsSync, mkdirSync, readFileSync, rmSync, statSync } from 'node:fs';
 import { dirname, join } from 'node:path';
-import { KEY_PROVIDERS } from '../../attestation/key-providers.js';
+import { isKnownProvider, sealsDisk } from '../../attestation/key-providers.js';
 import type { ExpectFile } from '../../attestation/verdict/expect-file.js';
 import { sha256 } from '../../lib/crypto/sha256.js';
 import { hex } from '../../lib/encoding/hex.js';
@@ -20,7 +20,7 @@ import { checkAgentService } from './agent-service.js';
 import { manifestChanges, memberChanges } from './changes.js';
 import { filesLeftOut, usualComposeFile } from '../shared/compose/compose-files.js';
 import { readDockerCompose } from '../shared/compose/docker-compose.js';
-import { expectations } from './expectations.js';
+import { basisOf, expectations } from './expectations.js';
 import {
   choices,
   costsOfNewId,
@@ -44,6 +44,7 @@ import {
   visibleRoots,
 } from '../shared/project/site.js';
 import { checkProduction } from './production.js';
+import { secureTimeFor } from './secure-time.js';
 import { type Target, targetOf } from './target.js';
 import { warningsOf } from '../shared/compose/warnings/all.js';
 import { initCommandFor, otherAgentAdvice } from '../shared/project/development-advice.js';
@@ -74,7 +75,14 @@ export async function init(given: string | undefined, options: InitOptions, io: 
   const edited = (target.isDevelopment ? readPrevious(dirname(file)) : null) ?? previous;
   const project = { file, folder, compose, target, previous, published, others: otherOutputs(dirname(file), folder) };
   const chosenId = options.newId === true ? newAppId(project) : options.appId;
-  const manifest = makeManifest(compose, settings, edited, target, saltOf(chosenId, project, options));
+  const salt = saltOf(chosenId, project, options);
+  const described = makeManifest(compose, settings, edited, target, salt);
+  const { platforms = [] } = basisOf(target, { expected: published, previous }, options).places;
+  // A simulated machine boots with any clock, and `dstack dev` makes the same file without knowing the platform.
+  const time = secureTimeFor(described, target.isDevelopment ? [] : platforms, project);
+  const manifest = time.isTurnedOff
+    ? makeManifest(compose, { members: { ...settings.members, secure_time: false } }, edited, target, salt)
+    : described;
   const composeHash = hex(sha256(manifest.text));
   const succession = { ...project, composeHash };
   const { expected, warnings: ofExpected } = expectations(
@@ -132,7 +140,7 @@ export async function init(given: string | undefined, options: InitOptions, io: 
   for (const [at, line] of aboutId.entries()) io.err(printable(at === 0 ? `warning: ${line}` : line));
 
   mkdirSync(folder, { recursive: true });
-  if (outdated !== null && KEY_PROVIDERS[outdated.keyProvider].sealsDisk) {
+  if (outdated !== null && sealsDisk(outdated.keyProvider)) {
     const copy = join(folder, `app-compose.${hex(sha256(outdated.bytes)).slice(0, 8)}.json`);
     await replaceUserFile(copy, outdated.bytes);
     costs.push(`only the previous file opens that disk, so it is saved as ${copy}`);
@@ -147,6 +155,8 @@ export async function init(given: string | undefined, options: InitOptions, io: 
     ...filesLeftOut(file, given === undefined),
     ...warningsOf(compose, manifest.members),
     ...ofAgent,
+    ...time.warnings,
+    ...(isKnownProvider(target.keyProvider) ? [] : [unknownProviderWarning(target.keyProvider)]),
     ...ofExpected,
     ...costs,
     ...notesOnOtherOutputs(expected.appId, succession, options),
@@ -172,6 +182,7 @@ export async function init(given: string | undefined, options: InitOptions, io: 
         ['allowed_envs', allowedEnvs.join(', ') || 'none'],
         ['KMS', target.label],
         ['public', publicParts(manifest.members)],
+        ...(time.isTurnedOff ? [['secure_time', `false, so that it boots on ${platforms.join(' and ')}`]] : []),
         ...(hasDotenv ? [['left out', '.env; its values reach the machine through `dstack env seal`']] : []),
         ...(kept.length > 0 ? [['kept', `${kept.join(', ')}, from the previous ${APP_COMPOSE}`]] : []),
       ]),
@@ -198,6 +209,9 @@ function withDefaults(settings: Settings, { defaults }: InitOptions): Settings {
   const open = namesPlaces ? { os_images: defaults?.production.os_images } : defaults?.production;
   return { ...settings, members: { ...defaults?.members, ...members }, production: { ...open, ...production } };
 }
+
+const unknownProviderWarning = (name: string): string =>
+  `this release does not know the key provider "${name}": check its spelling, and that the host cannot learn its keys`;
 
 const rowOfHolders = ({ right, services }: Holders): string[] => [right, services.join(', ') || 'none'];
 
@@ -235,7 +249,7 @@ function keepsKeySource(previous: Previous | null, { kmsRoot }: Target): boolean
 /** Warns of the losses of a machine that ran the previous file and boots the new one. */
 function* costsOfChange(previous: Previous, members: Members, target: Target, folder: string): Iterable<string> {
   const lost = 'a machine that ran the previous file cannot open its disk with this one';
-  if (KEY_PROVIDERS[previous.keyProvider].sealsDisk)
+  if (sealsDisk(previous.keyProvider))
     yield `with key_provider ${previous.keyProvider}, ${lost}. Start a new machine; a new KMS must join the old one before you retire that`;
   else if (previous.keyProvider === 'kms' && target.keyProvider !== 'kms') yield `key_provider changes, so ${lost}`;
   else if (!target.isDevelopment && Boolean(previous.members['no_instance_id']) !== Boolean(members['no_instance_id']))

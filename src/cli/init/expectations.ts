@@ -16,21 +16,26 @@ export interface ExpectOptions {
   readonly force: boolean;
 }
 
+interface Before {
+  readonly expected: ExpectFile;
+  readonly previous: Previous | null;
+}
+
+/** The part of the next `expect.json` that does not depend on the compose hash. */
+export function basisOf(target: Target, { expected, previous }: Before, { force }: Pick<ExpectOptions, 'force'>) {
+  const earlier = target.isDevelopment ? expected : withoutDevelopment(expected, previous);
+  const mayChange = force || Object.keys(expected).length === 0;
+  return { earlier, mayChange, places: platformFields(target, earlier, mayChange) };
+}
+
 /** The content of the next `expect.json`, and what the user should know about it. */
-export function expectations(
-  composeHash: string,
-  target: Target,
-  before: { readonly expected: ExpectFile; readonly previous: Previous | null },
-  options: ExpectOptions,
-) {
+export function expectations(composeHash: string, target: Target, before: Before, options: ExpectOptions) {
   const { keepPrevious, osImage } = options;
-  const earlier = target.isDevelopment ? before.expected : withoutDevelopment(before.expected, before.previous);
+  const { earlier, mayChange, places } = basisOf(target, before, options);
   const roots = earlier.kmsRoots?.map(plainHex) ?? [];
   const isSameSite = target.kmsRoot === null ? roots.length === 0 : roots.includes(target.kmsRoot);
   const listed = (value: string, others: readonly string[] = []): string[] =>
     keepPrevious ? [...new Set([...others.map(plainHex), value])] : [value];
-  const mayChange = options.force || Object.keys(before.expected).length === 0;
-  const places = platformFields(target, earlier, mayChange);
   const expected = {
     version: 1,
     appId: plainHex(options.appId ?? before.expected.appId ?? target.appId ?? firstAppId(composeHash)),

@@ -1,6 +1,6 @@
 import { existsSync, realpathSync } from 'node:fs';
 import { dirname, join } from 'node:path';
-import { KEY_PROVIDERS, type KeyProviderKind } from '../../attestation/key-providers.js';
+import { sealsDisk } from '../../attestation/key-providers.js';
 import type { PlatformRules } from '../../attestation/platform-rules.js';
 import { hex } from '../../lib/encoding/hex.js';
 import { CommandError } from '../../lib/errors/command-error.js';
@@ -79,9 +79,9 @@ export async function targetOf(
 }
 
 /** Keeps a key provider that was written into the previous file by hand, if it holds the disk's key. */
-function keptProvider(previous: Previous | null): KeyProviderKind {
+function keptProvider(previous: Previous | null): string {
   if (previous === null || previous.lock.members.includes('key_provider')) return 'kms';
-  return KEY_PROVIDERS[previous.keyProvider].sealsDisk ? previous.keyProvider : 'kms';
+  return sealsDisk(previous.keyProvider) ? previous.keyProvider : 'kms';
 }
 
 function developmentTarget(file: string, system: DevelopmentSystem, kmsRoot: string): Target {

@@ -2,11 +2,12 @@ import { existsSync } from 'node:fs';
 import type { BootEventName } from '../../attestation/event-log/boot-event-names.js';
 import { MAX_LOG_CHARS } from '../../attestation/event-log/limits.js';
 import { parseRuntimeLog } from '../../attestation/event-log/runtime-log.js';
+import { isKnownProvider } from '../../attestation/key-providers.js';
 import type { AgentConfig } from '../config/agent-config.js';
 import { readConfiguredFile } from '../../lib/config/load-file.js';
 import { hex } from '../../lib/encoding/hex.js';
 import { ConfigError } from '../../lib/errors/config-error.js';
-import { type AppKeys, keyProviderId } from '../../client/app-keys.js';
+import { type AppKeys, keyProviderId, keyProviderName } from '../../client/app-keys.js';
 import type { AppCompose } from '../app-compose.js';
 
 export interface KeySourceInputs {
@@ -65,8 +66,10 @@ export function pinOf({ config, compose }: Pick<KeySourceInputs, 'config' | 'com
  */
 export function checkProvider({ keyProvider }: AppKeys, inputs: Pick<KeySourceInputs, 'config' | 'compose'>): void {
   const { compose } = inputs;
+  // The agent knows neither the tag nor the id of such a provider. The boot flow that wrote the file has checked the pin.
+  if (keyProvider.kind === 'other' && !isKnownProvider(compose.keyProvider)) return;
   if (keyProvider.kind !== compose.keyProvider)
-    throw invalid(`the keys file is of key provider "${keyProvider.kind}", but ${providerOf(compose)}`);
+    throw invalid(`the keys file is of key provider "${keyProviderName(keyProvider)}", but ${providerOf(compose)}`);
   const [pin, id] = [pinOf(inputs), Buffer.from(keyProviderId(keyProvider))];
   if (pin !== null && !id.equals(pin))
     throw invalid(`Unexpected key provider id: ${id.toString('hex')}, expected: ${hex(pin)}`);

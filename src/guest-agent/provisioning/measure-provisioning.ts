@@ -1,8 +1,8 @@
-import { KEY_PROVIDERS } from '../../attestation/key-providers.js';
+import { measuredName } from '../../attestation/key-providers.js';
 import type { RuntimeEvent } from '../../attestation/evidence/attestation.js';
 import { hex } from '../../lib/encoding/hex.js';
 import { ConfigError } from '../../lib/errors/config-error.js';
-import { keyProviderId } from '../../client/app-keys.js';
+import { keyProviderId, keyProviderName } from '../../client/app-keys.js';
 import type { MeasuredLog } from '../measured-log.js';
 import type { Provisioned } from '../../client/provision.js';
 
@@ -20,7 +20,7 @@ export async function measureProvisioning(
 ): Promise<void> {
   const { keyProvider } = keys;
   const id = hex(keyProviderId(keyProvider));
-  const provider = Buffer.from(JSON.stringify({ name: KEY_PROVIDERS[keyProvider.kind].measured, id }));
+  const provider = Buffer.from(JSON.stringify({ name: measuredName(keyProviderName(keyProvider)), id }));
   const measured = soFar.find(({ event }) => event === 'key-provider');
   if (measured !== undefined && !provider.equals(measured.payload)) {
     throw new ConfigError('CONFIG_INVALID', 'the keys are of another provider than the one this boot measured');

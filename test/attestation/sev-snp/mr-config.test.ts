@@ -47,6 +47,9 @@ describe('the document HOST_DATA stands for', () => {
     ['local', 'local-sgx'],
     ['tpm', 'tpm'],
     ['sev-snp', 'sev-snp'],
+    ['tdx-seal', 'tdx-seal'],
+    ['future', 'future'],
+    ['constructor', 'constructor'],
   ])('names the key provider %s as events do: %s', (given, name) => {
     expect(parseMrConfig(JSON.stringify({ ...minimal, key_provider: given })).keyProvider).toBe(name);
   });
@@ -81,8 +84,8 @@ describe('the document HOST_DATA stands for', () => {
     ['text', 'x'],
     ['a list', '[]'],
     ['null', 'null'],
-    ['an unknown key provider', JSON.stringify({ ...minimal, key_provider: 'local-sgx' })],
-    ['a key provider every object has', JSON.stringify({ ...minimal, key_provider: 'constructor' })],
+    ['another spelling of a key provider', JSON.stringify({ ...minimal, key_provider: 'local-sgx' })],
+    ['a key provider that is no name', JSON.stringify({ ...minimal, key_provider: 'kms"' })],
     ['an unknown key', JSON.stringify({ ...minimal, debug: false })],
     ['a key that is written twice', `{"compose_hash":"${'00'.repeat(32)}",${JSON.stringify(minimal).slice(1)}`],
     [

@@ -3,6 +3,7 @@ import { stringify as toToml } from 'smol-toml';
 import { stringify as toYaml } from 'yaml';
 import { readConfiguredText } from '../../../lib/config/load-file.js';
 import { parseKmsConfig } from '../../../kms/config/kms-config.js';
+import { isProcessorProvider } from '../../shared/fleet-file/fleet-schema.js';
 import { FormatError } from '../../../lib/errors/format-error.js';
 import { readDockerCompose } from '../../shared/compose/docker-compose.js';
 import { makeManifest } from '../../shared/project/manifest.js';
@@ -49,13 +50,17 @@ export function machineFiles(
 ) {
   const { name, url, admin, shape } = entry;
   const providerPin = pinsProvider ? { key_provider_id: String(shape.key_provider) } : {};
+  // Guests take a missing member for true, and with that an SEV-SNP guest needs Secure TSC.
+  const secureTime = shape.secure_time ?? shape.key_provider !== 'sev-snp';
   const compose = composeFile(fleet, entry, facts);
   const { text } = makeManifest(
     readDockerCompose(Buffer.from(compose)),
     // The audit log reserves room on the disk, which ZFS does not honour.
-    { members: { no_instance_id: true, storage_fs: 'ext4', ...providerPin } },
+    {
+      members: { no_instance_id: true, storage_fs: 'ext4', ...providerPin, ...(!secureTime && { secure_time: false }) },
+    },
     null,
-    { keyProvider: shape.key_provider === 'sev-snp' ? 'sev-snp' : 'local', kmsRoot: null },
+    { keyProvider: isProcessorProvider(shape.key_provider) ? shape.key_provider : 'local', kmsRoot: null },
     salt,
   );
   const portForwarding = (address: string | null, port: number): object[] =>

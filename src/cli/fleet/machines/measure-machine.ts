@@ -5,7 +5,7 @@ import { ImageFolder } from '../../../verifier/images/image-folder.js';
 import type { KmsMeasurement } from './simulated-measurement.js';
 import { measureImage } from '../../image/measure.js';
 import type { FleetFile } from '../../shared/fleet-file/fleet-file.js';
-import type { Shape } from '../../shared/fleet-file/fleet-schema.js';
+import { isProcessorProvider, type Shape } from '../../shared/fleet-file/fleet-schema.js';
 import { namedPath } from '../../shared/fleet-folder/named-files.js';
 
 export interface Measured {
@@ -21,8 +21,8 @@ export interface Measured {
  * (notes/image-measurement.md section 7).
  */
 export async function canPinProvider({ directory, isSimulated }: FleetFile, shape: Shape): Promise<boolean> {
-  // The provider of SEV-SNP has no id. The VMM of upstream dstack 0.6 starts no pinned machine without MRCONFIGID.
-  if (isSimulated || shape.key_provider === 'sev-snp' || shape.config_id === false) return false;
+  // The VMM of upstream dstack 0.6 starts no pinned machine without MRCONFIGID.
+  if (isSimulated || isProcessorProvider(shape.key_provider) || shape.config_id === false) return false;
   const image = await ImageFolder.open(namedPath(directory, String(shape.os_image)));
   const { version } = await image.release();
   // For a pinned machine, that VMM sets version 3 of MRCONFIGID. An OS image of upstream dstack 0.5 or earlier does not
@@ -75,7 +75,8 @@ async function measure(
     ...(configIdVersion === null ? {} : { configIdVersion }),
     ...(isAmd
       ? { platform: 'sev-snp', cpuType: String(shape.cpu_type) }
-      : { platform: 'tdx', qemu: String(shape.qemu), keyProviderId: String(shape.key_provider) }),
+      : { platform: 'tdx', qemu: String(shape.qemu) }),
+    ...(isProcessorProvider(shape.key_provider) ? {} : { keyProviderId: String(shape.key_provider) }),
     ...(shape.vm_config === undefined ? {} : { vmConfig: namedPath(directory, shape.vm_config) }),
     ...(shape.events === undefined ? {} : { events: shape.events.join() }),
   });

@@ -10,7 +10,18 @@ import type { Settings } from './machine-settings.js';
 export const GCP_PORTS = { main: 12_001, admin: 8001, agent: 8090 } as const;
 const SERVICE_NAMES = ['kms-a', 'kms-b'];
 /** The keys of `[machine]` that say nothing about a machine of Google's. */
-const OF_HOSTS = ['key_provider', 'cpus', 'memory', 'device', 'qemu', 'cpu_type', 'vm_config', 'events', 'config_id'];
+const OF_HOSTS = [
+  'key_provider',
+  'cpus',
+  'memory',
+  'device',
+  'qemu',
+  'cpu_type',
+  'vm_config',
+  'events',
+  'config_id',
+  'secure_time',
+];
 
 export function gcpOf(folder: Folder, { project, domain, allow_from: allowFrom }: z.infer<typeof gcpTable>): Gcp {
   return { project, number: projectNumberOf(folder, project), domain, allowFrom };

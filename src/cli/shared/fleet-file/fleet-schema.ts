@@ -26,6 +26,10 @@ const mebibytes = textValue((text) => {
   return Number(count) * (unit.toUpperCase() === 'G' ? 1024 : 1);
 });
 
+/** True for a `machine.key_provider` that the processor itself is. Such a provider has no id, and needs no pin. */
+export const isProcessorProvider = (provider: string | undefined): provider is 'sev-snp' | 'tdx-seal' =>
+  provider === 'sev-snp' || provider === 'tdx-seal';
+
 const shape = z
   .strictObject({
     /**
@@ -43,10 +47,10 @@ const shape = z
     os_image: pathValue,
     /**
      * The `MRENCLAVE` of the host's [key provider](docs/reference/kms-by-hand.md#1-compute-the-measurement), or
-     * `"sev-snp"`.
+     * `"tdx-seal"`, or `"sev-snp"`.
      * @default required
      */
-    key_provider: textValue((text) => (text === 'sev-snp' ? text : hex(readHex(text, 32)))),
+    key_provider: textValue((text) => (isProcessorProvider(text) ? text : hex(readHex(text, 32)))),
     /**
      * The number of processors.
      * @default required
@@ -79,6 +83,12 @@ const shape = z
      * has, so `apply` warns of another.
      */
     cpu_type: z.string().min(1),
+    /**
+     * `secure_time` of the machine's `app-compose.json`. On SEV-SNP, `true` needs a host with
+     * [Secure TSC](docs/reference/application-settings.md#secure-time).
+     * @default `true` on TDX, `false` on SEV-SNP
+     */
+    secure_time: z.boolean(),
     /**
      * A JSON file with other measured properties of the host's VMs, as for `dstack image measure --vm-config`. They do
      * not go into `vm.json`.

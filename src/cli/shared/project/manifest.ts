@@ -2,7 +2,7 @@ import { existsSync } from 'node:fs';
 import { join } from 'node:path';
 import { isDeepStrictEqual } from 'node:util';
 import { z } from 'zod';
-import { type KeyProviderKind, providerOfCompose } from '../../../attestation/key-providers.js';
+import { providerOfCompose } from '../../../attestation/key-providers.js';
 import { allowedEntries, allowedNames, checkRules, hasRule } from '../../../lib/crypto/sealed-env/allowed-envs.js';
 import { isJsonObject, JsonFields } from '../../../lib/encoding/json-fields.js';
 import { readJson } from '../../../lib/encoding/json.js';
@@ -20,6 +20,9 @@ import type { Settings } from './settings.js';
 
 export type Members = Readonly<Record<string, unknown>>;
 
+const NO_MEMBERS: Members = {};
+const DISK_MIGRATION = 'unsafe_allow_disk_migration';
+
 const lockFile = z.object({
   members: z.array(z.string()),
   allowed_envs: z.array(z.string()),
@@ -33,7 +36,7 @@ export type Lock = z.infer<typeof lockFile>;
 export interface Previous {
   readonly bytes: Uint8Array;
   readonly members: Members;
-  readonly keyProvider: KeyProviderKind;
+  readonly keyProvider: string;
   /** Null if it has no Compose file that can be read. */
   readonly compose: ComposeSource | null;
   readonly lock: Lock;
@@ -79,7 +82,7 @@ function readLock(path: string): Lock {
 
 /** Where the keys come from. `kmsRoot` is the `ca_pubkey` of a KMS, and null for every other provider. */
 export interface KeySource {
-  readonly keyProvider: KeyProviderKind;
+  readonly keyProvider: string;
   readonly kmsRoot: string | null;
 }
 
@@ -91,14 +94,18 @@ export function makeManifest(
   keys: KeySource,
   salt?: string,
 ): Manifest {
-  const { allowed_envs: extraNames = [], ...set } = settings;
+  const { allowed_envs: extraNames = [], unsafe_allow_disk_migration: migrates, ...set } = settings;
   const decided = { ...set, ...keyMembers(keys), ...(salt === undefined ? {} : { salt }) };
   const edits = previous === null ? [] : editedMembers(previous, keys).filter(([key]) => !(key in decided));
   const named = new Set([...compose.variables, ...extraNames]);
   const keptNames = previous === null ? [] : editedNames(previous).filter((name) => !named.has(name));
   const allowedEnvs = mergedEntries(compose.variables, [...extraNames, ...keptNames], previous);
-  const members = { ...derivedMembers(compose), ...Object.fromEntries(edits), ...decided, allowed_envs: allowedEnvs };
-  const lock = { members: Object.keys(set).toSorted(), allowed_envs: extraNames.toSorted() };
+  const members = withDiskMigration(
+    { ...derivedMembers(compose), ...Object.fromEntries(edits), ...decided, allowed_envs: allowedEnvs },
+    migrates,
+  );
+  const fromSettings = [...Object.keys(set), ...(migrates === undefined ? [] : [DISK_MIGRATION])];
+  const lock = { members: fromSettings.toSorted(), allowed_envs: extraNames.toSorted() };
   return {
     text: canonicalJson(members),
     members,
@@ -111,6 +118,19 @@ export function makeManifest(
 function derivedMembers(compose: ComposeSource | null): Members {
   const { name, text } = compose ?? {};
   return { docker_compose_file: text, manifest_version: 2, name, public_tcbinfo: true, runner: 'docker-compose' };
+}
+
+/**
+ * Sets or removes the one requirement that has a setting; undefined changes nothing. Guests read `requirements` only from
+ * version 3 of the manifest on, so that version comes with the first requirement and goes with the last.
+ */
+function withDiskMigration(members: Members, isAllowed: boolean | undefined): Members {
+  const { requirements, ...others } = members;
+  const { [DISK_MIGRATION]: before, ...rest } = isJsonObject(requirements) ? requirements : NO_MEMBERS;
+  if (isAllowed === true)
+    return { ...others, manifest_version: '3', requirements: { ...rest, [DISK_MIGRATION]: true } };
+  if (isAllowed === undefined || before === undefined) return members;
+  return Object.keys(rest).length > 0 ? { ...others, requirements: rest } : { ...others, manifest_version: 2 };
 }
 
 /** Older guests and hosts read only the two switches. */
@@ -126,7 +146,7 @@ function editedMembers(previous: Previous, keys: KeySource): [string, unknown][]
   // That runner would never start the Compose file.
   if (previous.members['runner'] === 'bash') replaced.add('runner').add('bash_script');
   // A guest takes null for absent, and upstream's Python SDK leaves it out of the hash.
-  return Object.entries(previous.members).filter(
+  return Object.entries(withDiskMigration(previous.members, replaced.has(DISK_MIGRATION) ? false : undefined)).filter(
     ([key, value]) => value !== null && !replaced.has(key) && !isDeepStrictEqual(value, derived[key]),
   );
 }

@@ -1,7 +1,7 @@
 import { existsSync } from 'node:fs';
 import { join, resolve } from 'node:path';
 import { z } from 'zod';
-import { KEY_PROVIDER_KINDS } from '../../../attestation/key-providers.js';
+import { isKnownProvider, readProviderName } from '../../../attestation/key-providers.js';
 import { hasProjectsWithoutGcp } from '../../../attestation/platform-rules.js';
 import { gcpProjectList, platformList } from '../../../kms/config/platform-values.js';
 import { hasRule } from '../../../lib/crypto/sealed-env/allowed-envs.js';
@@ -37,8 +37,9 @@ const members = z
     public_tcbinfo: z.boolean(),
     no_instance_id: z.boolean(),
     secure_time: z.boolean(),
+    unsafe_allow_disk_migration: z.boolean(),
     storage_fs: enumValue(['zfs', 'ext4']),
-    key_provider: enumValue(KEY_PROVIDER_KINDS),
+    key_provider: textValue(readProviderName),
     key_provider_id: textValue((text) => hex(readHex(text, 1, 256))),
     allowed_envs: z.array(
       z
@@ -67,7 +68,7 @@ const schema = z.strictObject({
 
 /** What the user decides about an application besides its Compose file (docs/reference/application-settings.md). */
 export interface Settings {
-  /** For `app-compose.json`, under their names there. `pre_launch_script` is the script's text. */
+  /** For `app-compose.json`, under their names there, or in its `requirements`. `pre_launch_script` is the script's text. */
   readonly members: z.infer<typeof members>;
   readonly production: z.infer<typeof production>;
   /** `dstack init` accepts unmeasured code at these places for production too. */
@@ -94,7 +95,8 @@ export function readSettings(folder: string): Settings {
     insecure_unmeasured: insecureUnmeasured,
     ...set
   } = parseConfig(schema, loadConfigFile(path), path, hint);
-  if (set.key_provider_id !== undefined && set.key_provider !== 'local')
+  const { key_provider: provider = 'kms' } = set;
+  if (set.key_provider_id !== undefined && provider !== 'local' && isKnownProvider(provider))
     throw new ConfigError(
       'CONFIG_INVALID',
       `${path}: key_provider_id is for key_provider = "local". A KMS is pinned by root_ca under [production]`,

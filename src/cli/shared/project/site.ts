@@ -1,6 +1,6 @@
 // Tells whether the files of a project were made for a development system or for production.
 import { existsSync, readFileSync } from 'node:fs';
-import { KEY_PROVIDERS } from '../../../attestation/key-providers.js';
+import { sealsDisk } from '../../../attestation/key-providers.js';
 import type { ExpectFile } from '../../../attestation/verdict/expect-file.js';
 import { sha256 } from '../../../lib/crypto/sha256.js';
 import { hex } from '../../../lib/encoding/hex.js';
@@ -41,7 +41,7 @@ export const isDevelopmentImage = (image: string): boolean =>
 
 /** Whether the files in a folder are for development or for production; null if they show neither. */
 export function siteOf(previous: Previous | null, expected: ExpectFile): 'development' | 'production' | null {
-  if (previous !== null && KEY_PROVIDERS[previous.keyProvider].sealsDisk) return 'production';
+  if (previous !== null && sealsDisk(previous.keyProvider)) return 'production';
   const root = pinOf(previous) ?? expected.kmsRoots?.map(plainHex).at(-1);
   if (root === undefined) return null;
   const { osImages = [], kmsRoots = [] } = expected;
