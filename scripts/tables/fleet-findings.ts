@@ -145,7 +145,7 @@ const PARTS: Readonly<Record<string, readonly Row[]>> = {
     },
     {
       codes: ['APPLICATIONS_STRANDED'],
-      text: 'The next root or app epoch would strand an application: its guests would no longer boot, or would lose their keys. Or a named application has not been deployed since a contract has activated its root.',
+      text: 'The next root or app epoch would strand an application: its guests would no longer boot, as on [a disk that they cannot convert](docs/guides/rotating-keys.md#disks), or would lose their keys. Or a named application has not been deployed since a contract has activated its root.',
     },
     {
       codes: ['APPLICATIONS_ON_LEAKED_ROOT'],

@@ -105,9 +105,9 @@ it('has a command for each change', async () => {
     ['- kms.mrAggregated', 'revoke-kms', '--measurement', `0x${hash(1)}`],
     ['+ rootEpochs', 'register-root', file, '--root-epoch', '4', '--insecure-unverified'],
     ['- rootEpochs', 'withdraw-root', '--root-epoch', '4'],
-    [`- apps.${ID}.rootEpoch 0`, 'move', '--all'],
-    ['do not stay', 'activate-root', '--root-epoch', '2'],
-    ['currentAppEpoch 2', 'app-epoch', '--app-id', ID, '--to', '2'],
+    [`- apps.${ID}.rootEpoch 0`, 'move', '--all', '--fresh-disk'],
+    ['do not stay', 'activate-root', '--root-epoch', '2', '--fresh-disk'],
+    ['currentAppEpoch 2', 'app-epoch', '--app-id', ID, '--to', '2', '--fresh-disk'],
   ]) {
     const { status, stdout, stderr } = await dstack(['policy', ...words, ...policies]);
     expect(status, stderr).toBe(0);

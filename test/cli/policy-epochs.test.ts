@@ -18,7 +18,7 @@ async function policyWith(currentRootEpoch: number, a: object = {}, b: object = 
   const apps = { [`0x${A.toUpperCase()}`]: { ...entry, ...a }, [B]: { ...entry, ...b } };
   writeFileSync(policy, JSON.stringify({ rootEpochs: ROOTS, currentRootEpoch, apps }));
   const text = (): string => readFileSync(policy, 'utf8');
-  return { file: { policy, json: true }, text };
+  return { file: { policy, json: true, freshDisk: true }, text };
 }
 
 /** In this folder, only the name of a machine's token shows a leak. */

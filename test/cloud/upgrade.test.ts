@@ -135,7 +135,7 @@ describe('a cloud set-up of dstack-node 0.7', () => {
     edit('web/docker-compose.yaml', 'node:24-slim', `node:26-slim@${digest}`);
     const [, build, pack, , restart] = examples(ENCLAVES, REPLACE).map(({ command }) => command);
     await run(`${build} && ${pack}`);
-    await people.finish('dstack fleet allow web signer', /allows web@2, signer@3/);
+    await people.finish('dstack fleet allow web signer --fresh-disk', /allows web@2, signer@3/);
     const printed = await people.finish('dstack fleet rotate --activate');
     await run(`${/^ +(DSTACK_CLOUD_CONFIG=.* deploy)$/m.exec(printed)?.[1]} --delete && ${restart}`);
     const rotated = await presentKeys();

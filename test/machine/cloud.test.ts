@@ -203,7 +203,7 @@ async function rotate(): Promise<void> {
   const { cloud, run } = operator;
   const printed = await operator.within(2, async () => {
     await fleet('rotate', /rotate --activate/);
-    await fleet('allow web', /rotate --activate/);
+    await fleet('allow web --fresh-disk', /rotate --activate/);
     await run('mkdir -p ~/published && cp -r issuer/tokens.example.com/. ~/published');
     // A leak has revoked the enclave.
     if (invariants.stolen === null)

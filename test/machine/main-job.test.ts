@@ -145,7 +145,7 @@ describe('the main job', () => {
     expect(verdict).toMatch(/^SIMULATED, application/);
   });
 
-  // `signer` has the boot flow of dstack 0.6.4, and `gcp` an earlier one. Both are machines of the same application.
+  // `signer` has the boot flow of the tested release, and `gcp` one without epochs. Both are machines of the same application.
   describe('a planned rotation of the root', () => {
     const BOTH = ['signer', 'gcp'];
     const NEW_URL = KMS_URL.replace('//', '//root-1.');
@@ -178,9 +178,11 @@ describe('the main job', () => {
       await operator.run('dstack policy register-root root.json --root-epoch 1 --policy ~/policy.json');
       const stranded = new RegExp(`would\\s+strand[^.]*${vmm.guest('signer').deployment.appId}`);
       await vi.waitFor(() => expect(epochs('')).rejects.toThrow(stranded), 60_000);
+      const activate = 'dstack policy activate-root --root-epoch 1 --policy ~/policy.json';
+      await expect(operator.run(activate)).rejects.toThrow('machines would not boot');
       await operator.run('dstack policy stay --policy ~/policy.json');
       await vi.waitFor(() => epochs(''), 60_000);
-      await operator.run('dstack policy activate-root --root-epoch 1 --policy ~/policy.json');
+      await operator.run(activate);
       await showsNewRoot(NEW_URL);
       await operator.run(`${metaAt(NEW_URL)} | jq -r .ca_cert >~/kms-ca-1.pem`);
     });
@@ -223,10 +225,16 @@ describe('the main job', () => {
     });
 
     it('the gateway moves last, once its secret is sealed again, and the usual address serves the new root', async () => {
-      await operator.run(
-        '(cd ~/gateway && dstack init --force --root-ca ~/kms-ca-1.pem && dstack policy allow app-compose.json --policy ~/policy.json)',
+      const inFolder = (command: string): Promise<string> => operator.run(`(cd ~/gateway && ${command})`);
+      const allow = 'dstack policy allow app-compose.json --policy ~/policy.json';
+      await inFolder('cp app-compose.json previous.json && dstack init --force --root-ca ~/kms-ca-1.pem');
+      await expect(inFolder(allow)).rejects.toThrow('cannot open its old disk');
+      await inFolder(
+        `touch dstack-app.toml && echo 'unsafe_allow_disk_migration = true' | cat - dstack-app.toml >new && mv new dstack-app.toml`,
       );
-      await operator.run(`dstack policy move --app-id ${GATEWAY_APP_ID} --policy ~/policy.json`);
+      await inFolder(`dstack init --force --root-ca ~/kms-ca-1.pem && ${allow}`);
+      await inFolder('dstack policy revoke previous.json --policy ~/policy.json');
+      await inFolder(`dstack policy move --app-id ${GATEWAY_APP_ID} --compose app-compose.json --policy ~/policy.json`);
       await showsNewRoot(KMS_URL);
       const { deployment } = vmm.guest('gateway');
       deployment.composeFile = production.read('gateway/app-compose.json');

@@ -169,7 +169,7 @@ it('runs the container of our agent beside one that has only upstream’s calls'
 
   // The running machine stays on its epoch, and so must a container that starts later.
   await inShell('dstack policy register-root ~/both-dev/kms-keys/bootstrap-info.json --root-epoch 0');
-  await inShell('dstack policy app-epoch --app-id "$(jq -r .appId expect.json)" --to 1');
+  await inShell('dstack policy app-epoch --app-id "$(jq -r .appId expect.json)" --to 1 --fresh-disk');
   await laptop.run(`${compose} restart dstack-agent`);
   expect(await expectKeyAndIdentity()).toBe(key);
 

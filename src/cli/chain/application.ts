@@ -1,12 +1,13 @@
 import { CommandError } from '../../lib/errors/command-error.js';
-import { appEpochFindings, type KeyHistory } from '../../kms/rotation/key-history.js';
 import { contractFunction, type Hex } from '../../kms/policy/chain/abi.js';
 import type { View } from '../../kms/policy/chain/block.js';
 import { APP, KMS } from '../../kms/policy/chain/functions.js';
 import { anyMachineCall } from '../../kms/policy/chain/requests.js';
+import { KEEP_APP_EPOCH, stepsAfter, strandingRefusal } from '../shared/project/new-keys.js';
 import { addEntries } from './add-entries.js';
 import { ADVANCE_APP, ANY_DEVICE } from './known-calls.js';
 import { findOrCreateApp, WHERE_ID } from './new-application.js';
+import { strandedByAppEpoch } from './new-keys.js';
 import { warnOfLapses } from './next-epoch.js';
 import type { ChainOptions } from './options.js';
 import { ownRules, type Plan } from './plan.js';
@@ -29,7 +30,6 @@ export async function registerApp(
   plan: Plan,
   kms: Rows,
   options: ChainOptions,
-  history: () => Promise<KeyHistory>,
   action: 'check' | 'register',
 ): Promise<void> {
   const { head } = plan.view;
@@ -64,12 +64,9 @@ export async function registerApp(
         'USAGE',
         '--activate needs the --compose-hash and --device that get keys in the new epoch',
       );
-    const { problems, notes } = appEpochFindings(await history(), appId.slice(2).toLowerCase());
-    plan.note(
-      problems.length === 0 ? 'ok' : 'warning',
-      'guests',
-      [problems[0] ?? 'none in the audit log would be stranded', ...notes].join('. '),
-    );
+    const stranded = await strandedByAppEpoch(plan, kms, rows, options);
+    if (stranded.length > 0) throw new CommandError('REFUSED', strandingRefusal(stranded, KEEP_APP_EPOCH).join('\n'));
+    for (const step of stepsAfter(options)) plan.note('warning', 'application', `once that epoch is current: ${step}`);
     await warnOfLapses(plan, rows, options);
     plan.add('owner', appId, ADVANCE_APP, rows.current);
   }

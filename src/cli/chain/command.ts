@@ -110,7 +110,7 @@ async function register(
   }
   if (activate === true && rootEpoch !== undefined) await activateRoot(plan, kms, BigInt(rootEpoch), options, localCa);
   if ((appId ?? newApp ?? composeHash ?? device ?? anyDevice) !== undefined)
-    await registerApp(plan, kms, options, history, action);
+    await registerApp(plan, kms, options, action);
   for (const warning of unwrittenPlatformRules('.', options)) plan.note('warning', 'platforms', warning);
 }
 

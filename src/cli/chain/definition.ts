@@ -1,5 +1,6 @@
 import { Command, Option } from 'commander';
 import { chainAddress as address, chainBytes as bytes, several, wholeNumber } from '../option-values.js';
+import { addNewKeysOptions } from '../new-keys-options.js';
 import { addRootEvidenceOptions } from '../online-options.js';
 import { printOnTerminal } from '../terminal-io.js';
 import type { AskFolder } from './explain.js';
@@ -32,10 +33,9 @@ export function chainCommand(askFolder?: AskFolder): Command {
     )
     .addCommand(
       addRootEvidenceOptions(
-        withAdditions(subcommand('register', 'print the transactions that add the missing entries')).option(
-          '--activate',
-          'also make --root-epoch or --app-epoch the current one',
-        ),
+        addNewKeysOptions(
+          withAdditions(subcommand('register', 'print the transactions that add the missing entries')),
+        ).option('--activate', 'also make --root-epoch or --app-epoch the current one'),
       ),
     )
     .addCommand(

@@ -1,9 +1,10 @@
 import type { Hex } from '../../kms/policy/chain/abi.js';
+import type { NewKeysOptions } from '../new-keys-options.js';
 import type { RootEvidenceOptions } from '../shared/evidence/root-options.js';
 
 export type ChainAction = 'check' | 'register' | 'revoke';
 
-export interface ChainOptions extends RootEvidenceOptions {
+export interface ChainOptions extends RootEvidenceOptions, NewKeysOptions {
   readonly config?: string;
   readonly rpcUrl?: readonly string[];
   readonly contract?: Hex;

@@ -6,8 +6,10 @@ import type { Hex } from '../../kms/policy/chain/abi.js';
 import { KMS } from '../../kms/policy/chain/functions.js';
 import { generationAt } from '../../kms/policy/chain/kms-contract.js';
 import { demandListedMaker } from '../shared/evidence/listed-maker.js';
+import { SEE_DISKS, strandingRefusal } from '../shared/project/new-keys.js';
 import { inParallel } from './in-parallel.js';
 import { ACTIVATE_ROOT, argumentsOf, REGISTER_ROOT, WITHDRAW_ROOT } from './known-calls.js';
+import { KEEP_ROOT, strandedByRoot } from './new-keys.js';
 import type { ChainOptions } from './options.js';
 import type { Plan } from './plan.js';
 import { listedIn, type Rows, rowsBetween } from './rows.js';
@@ -91,11 +93,12 @@ export async function compareRoots(plan: Plan, { current }: Rows, ca: Hex | null
 
 export async function activateRoot(
   plan: Plan,
-  { contract, current, last }: Rows,
+  kms: Rows,
   epoch: bigint,
   options: ChainOptions,
   localCa: Hex | null,
 ): Promise<void> {
+  const { contract, current, last } = kms;
   if (epoch === current) return plan.note('ok', SUBJECT, `root epoch ${epoch} is current`);
   if (epoch !== current + 1n || epoch > last)
     throw new CommandError(
@@ -109,7 +112,8 @@ export async function activateRoot(
       '--activate needs the --os-image, --mr-aggregated and --kms-device that serve the new epoch',
     );
   const [, , , hash] = await plan.view.head.read(contract, KMS.rootEpoch(epoch));
-  const held = (await publishedRoots(plan)).findIndex(({ ca }) => ca === localCa);
+  const published = await publishedRoots(plan);
+  const held = published.findIndex(({ ca }) => ca === localCa);
   if (localCa !== null && held < epoch)
     return plan.note(
       'failed',
@@ -117,6 +121,8 @@ export async function activateRoot(
       `the key directory does not end with the root that is registered as epoch ${epoch}, and an activation cannot be undone. ` +
         `Fetch that root (see dstack kms epochs). If no replica has it, dstack chain revoke --root-epoch ${last} prints popRootEpoch, which withdraws it`,
     );
+  const stranded = await strandedByRoot(plan, kms, published[Number(epoch)]?.ca.slice(2) ?? '', options);
+  if (stranded.length > 0) throw new CommandError('REFUSED', strandingRefusal(stranded, KEEP_ROOT).join('\n'));
   if (localCa === null)
     plan.note(
       'warning',
@@ -159,7 +165,7 @@ export function warnOfStranded(plan: Plan, { apps, extent }: KeyHistory): void {
   plan.note(
     'warning',
     'applications',
-    `a contract cannot let them stay on their root, so the activation strands every dstack guest, and the gateway, until it has the new pin. An image before upstream dstack 0.6.4 also loses its disk.${named} ${LOG_LIMITS[extent]}`,
+    `a contract cannot let them stay on their root, so the activation strands every dstack guest, and the gateway, until it has the new pin. ${SEE_DISKS}.${named} ${LOG_LIMITS[extent]}`,
   );
 }
 

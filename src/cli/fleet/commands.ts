@@ -5,6 +5,7 @@ import { CommandError } from '../../lib/errors/command-error.js';
 import { EvidenceSourceError } from '../../lib/errors/evidence-source-error.js';
 import { withRemedies } from '../remedies.js';
 import type { CommandResult } from '../command-result.js';
+import type { NewKeysOptions } from '../new-keys-options.js';
 import { asCommandError } from '../run-command.js';
 import { apply } from './apply.js';
 import { allow } from './apps/allow.js';
@@ -36,7 +37,7 @@ import { status } from './status.js';
 import { demandTakenOver, draftFleetFile } from './takeover/first-file.js';
 import { takeOver } from './takeover/take-over.js';
 
-export interface FleetOptions {
+export interface FleetOptions extends NewKeysOptions {
   readonly file: string;
   readonly without: readonly string[];
   readonly again?: readonly number[];
@@ -131,7 +132,7 @@ function unlessLeakIsOpen(procedure: Procedure): Procedure {
 }
 
 /** Reads fleet.toml, and sorts the values of --without into names of replicas, measurements of other KMSs, application ids and the policy. */
-function runOf({ file, without: given, again = [] }: FleetOptions, say: Run['say']): Run {
+function runOf({ file, without: given, again = [], ...newKeys }: FleetOptions, say: Run['say']): Run {
   const isMeasurement = (text: string): boolean => /^[0-9a-f]{64}$/.test(text);
   const fleet = readFleetFile(file);
   const names = new Set([...fleet.replicas, ...readMachines(fleet)].map(({ name }) => name));
@@ -144,6 +145,7 @@ function runOf({ file, without: given, again = [] }: FleetOptions, say: Run['say
     fleet,
     without,
     again,
+    newKeys,
     otherKmss: withoutValues.filter(isMeasurement),
     withoutApps: withoutValues.filter(isAppId),
     withoutPolicy: withoutValues.some(isPolicy),

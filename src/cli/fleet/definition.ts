@@ -1,6 +1,7 @@
 // The options and help texts of `dstack fleet`. The code of a command is loaded only when that command runs.
 import { Command, Option } from 'commander';
 import type { AskFolder } from '../chain/explain.js';
+import { addNewKeysOptions, freshDiskOption } from '../new-keys-options.js';
 import { epochArgument, oneHexArgument, several } from '../option-values.js';
 import type { AskFleet } from '../policy/confirmation.js';
 import type { RotateOptions } from './commands.js';
@@ -40,6 +41,7 @@ export function fleetCommand(): Command {
     .addCommand(
       subcommand('allow', 'allow the present version of these applications')
         .argument('<name...>', 'the name of a table [app.<name>]')
+        .addOption(freshDiskOption())
         .addOption(againOption()),
     )
     .addCommand(
@@ -48,7 +50,7 @@ export function fleetCommand(): Command {
         .addOption(againOption()),
     )
     .addCommand(subcommand('backup', 'save the roots for their holders, with policy, settings and audit logs'))
-    .addCommand(rotate)
+    .addCommand(addNewKeysOptions(rotate))
     .addCommand(recoverCommand());
 }
 

@@ -1,6 +1,7 @@
 // One run of a fleet command. It keeps no journal: each step is chosen from the state that it finds.
 import { setTimeout as delay } from 'node:timers/promises';
 import { CommandError } from '../../lib/errors/command-error.js';
+import type { NewKeysOptions } from '../new-keys-options.js';
 import type { Finding } from './finding.js';
 import type { FleetFile } from '../shared/fleet-file/fleet-file.js';
 
@@ -16,6 +17,8 @@ export interface Run {
   readonly withoutPolicy?: boolean;
   /** The numbers of cancelled changes that the operator asks for again. */
   readonly again?: readonly number[];
+  /** What the operator has said about the disks and secrets of applications that get new keys. */
+  readonly newKeys?: NewKeysOptions;
   /** Announces a step before it is taken. */
   readonly say: (line: string) => void;
   /** Collects the findings that do not stop the command, for its result. */

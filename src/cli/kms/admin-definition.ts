@@ -59,7 +59,7 @@ function epochsCommand(): Command {
   const epochs = () => import('./epochs.js');
   const exitStatus = '\nExit status: 0 no problem, 1 a problem or refused, 2 used wrongly, 3 no answer.';
   const list = adminCommand('list', 'the roots of this KMS, and the next step of a rotation')
-    .option('--app-id <hex>', "check this application's leak instead, and what a new epoch breaks", hexArgument(20))
+    .option('--app-id <hex>', "check this application's epoch and leak record instead", hexArgument(20))
     .action(({ appId, ...options }: AdminOptions & { appId?: string }) =>
       administer(options, async (call) => {
         const { listEpochs, checkAppEpoch } = await epochs();

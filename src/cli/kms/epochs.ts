@@ -13,6 +13,8 @@ import { sentJson, withFields } from '../shared/admin/prpc-messages.js';
 const CALL_MS = 35_000;
 /** A contract starts each epoch with empty allow lists. */
 const ENTRIES = '--os-image <hash> --mr-aggregated <hash> --kms-device <hash>';
+const NEW_KEYS =
+  'Under a new app epoch, a machine boots only on a fresh disk, unless its app-compose.json says otherwise: see "Disks" in docs/guides/rotating-keys.md.';
 
 export async function listEpochs(call: AdminCall): Promise<CommandResult> {
   return resultOf(await call(Admin.method.listRootEpochs, {}, CALL_MS));
@@ -21,9 +23,11 @@ export async function listEpochs(call: AdminCall): Promise<CommandResult> {
 export async function checkAppEpoch(call: AdminCall, appId: string): Promise<CommandResult> {
   const answer = await call(Admin.method.checkAppEpoch, { appId: Buffer.from(appId, 'hex') }, CALL_MS);
   const problems = withFields(answer, 'problems').problems.map((text) => `PROBLEM: ${text}`);
-  const safe = `The audit log shows no guest of ${appId} that a new app epoch would strand.`;
-  const isSafe = problems.length === 0;
-  return { text: [...(isSafe ? [safe] : problems), ...answer.notes], json: sentJson(answer), status: isSafe ? 0 : 1 };
+  return {
+    text: [...problems, ...answer.notes, NEW_KEYS],
+    json: sentJson(answer),
+    status: problems.length === 0 ? 0 : 1,
+  };
 }
 
 export async function createEpoch(call: AdminCall, replace: boolean, leaked = false): Promise<CommandResult> {
@@ -104,7 +108,7 @@ function resultOf(answer: RootEpochsResponse): CommandResult {
   const newest = epochs.at(-1);
   const advice = [
     ...[...ofKms, ...ofApps].map((text) => `${problems.includes(text) ? 'PROBLEM' : 'WARNING'}: ${text}`),
-    ...(ofKms.length > 0 || newest === undefined ? [] : nextStep(newest, epochs.length - 1, ofApps.length === 0)),
+    ...(ofKms.length > 0 || newest === undefined ? [] : nextStep(newest, epochs, ofApps.length === 0)),
   ];
   return {
     text: [
@@ -126,7 +130,10 @@ function resultOf(answer: RootEpochsResponse): CommandResult {
   };
 }
 
-function nextStep(root: RootEpoch, epoch: number, mayActivate: boolean): readonly string[] {
+function nextStep(root: RootEpoch, epochs: readonly RootEpoch[], mayActivate: boolean): readonly string[] {
+  const epoch = epochs.length - 1;
+  // After a leak, every application gets a fresh disk.
+  const disks = epochs.at(-2)?.leaked === true ? ' --fresh-disk' : '';
   const ca = hex(root.caPubkey);
   const register = [
     `Register epoch ${epoch}:`,
@@ -135,8 +142,8 @@ function nextStep(root: RootEpoch, epoch: number, mayActivate: boolean): readonl
   ];
   const activate = [
     `When every replica lists epoch ${epoch} without a problem, and it is backed up, activate it:`,
-    `  policy file  dstack policy activate-root --root-epoch ${epoch} --policy <file>`,
-    `  chain        dstack chain register --root-epoch ${epoch} --activate ${ENTRIES}`,
+    `  policy file  dstack policy activate-root --root-epoch ${epoch}${disks} --policy <file>`,
+    `  chain        dstack chain register --root-epoch ${epoch} --activate${disks} ${ENTRIES}`,
   ];
   switch (root.state) {
     case 'current':

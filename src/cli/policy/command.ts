@@ -3,6 +3,7 @@ import { isDatabaseUrl } from '../../policy-service/database/database-url.js';
 import { mayDescendFrom } from '../../kms/policy/file/lineage.js';
 import type { PolicyParts } from '../../kms/policy/file/policy-format.js';
 import { oldestStay } from '../../kms/policy/file/stays.js';
+import type { AppCompose } from '../../guest-agent/app-compose.js';
 import { hex } from '../../lib/encoding/hex.js';
 import { printable } from '../../lib/encoding/printable.js';
 import { CommandError } from '../../lib/errors/command-error.js';
@@ -10,6 +11,7 @@ import type { CommandResult } from '../command-result.js';
 import { LOSE_MUTUAL_TLS } from '../delayed-effects.js';
 import { shellSystem } from '../shared/development/system-file.js';
 import { appIdOf } from '../shared/project/id-of-file.js';
+import { bootsOnOldDisk, CANNOT_CONVERT, SEE_DISKS, strandingRefusal } from '../shared/project/new-keys.js';
 import { ANYWHERE, namesPlatforms } from '../shared/project/platforms.js';
 import { readAppCompose } from '../shared/project/project.js';
 import { entryOf, refused } from './changes.js';
@@ -70,8 +72,13 @@ export async function allow(file: string | undefined, options: PolicyOptions): P
         const notice = sharedIdNotice(file, appId, typeof rules === 'object' ? rules.composeHashes : null);
         if (notice !== null) notices.add(notice);
       }
-      const pin = file === undefined ? '' : hex(readAppCompose(file).keyProviderId);
+      const compose = file === undefined ? undefined : readAppCompose(file);
+      const pin = compose === undefined ? '' : hex(compose.keyProviderId);
       if (pin !== '') assertSafePin(before, pin, firstSafeEpochOf(options));
+      const moveNotes =
+        appId === undefined || hash === undefined || policy.lists([...entry, 'composeHashes'], hash)
+          ? []
+          : checkMove(before, appId, compose, options);
       if (hash !== undefined) policy.add([...entry, 'composeHashes'], hash);
       for (const image of images) policy.add([...entry, 'osImages'], image);
       for (const device of devices) policy.add([...entry, 'devices'], device);
@@ -94,6 +101,7 @@ export async function allow(file: string | undefined, options: PolicyOptions): P
               'Note: keys of this application have leaked. Allow only a new version, since the leak record may not list every earlier one.',
             ]),
         ...bootNotes(policy.review().parts, appId, pin),
+        ...moveNotes,
       ];
     },
     { verb: 'lists', check: announce, warn },
@@ -116,6 +124,26 @@ function assertSafePin({ general }: PolicyParts, pin: string, firstSafe: number)
     throw refused(
       `this version pins root epoch ${root}, which has leaked, so the thief has its keys. Pin the ca_pubkey of the fleet's roots/${firstSafe}.json instead`,
     );
+}
+
+/**
+ * A version that pins a later root than its application stays on moves the machines that it is deployed to.
+ * @returns notes
+ * @throws CommandError REFUSED if they would not boot on their disks
+ */
+function checkMove(parts: PolicyParts, appId: string, file: AppCompose | undefined, options: PolicyOptions): string[] {
+  const entry = parts.apps?.get(appId);
+  const stay = typeof entry === 'object' && entry.composeHashes.length > 0 ? entry.rootEpoch : undefined;
+  const laterRoots = stay === undefined ? [] : (parts.general?.rootEpochs.slice(stay + 1) ?? []);
+  if (stay === undefined || laterRoots.length === 0 || stay < firstSafeEpochOf(options)) return [];
+  if (file === undefined)
+    return [`Note: a version that pins a later root than epoch ${stay} may need a fresh disk. ${SEE_DISKS}.`];
+  if (!laterRoots.some(({ caPubkey }) => caPubkey === hex(file.keyProviderId))) return [];
+  if (options.freshDisk !== true && !bootsOnOldDisk(file)) {
+    const lines = strandingRefusal([`This version pins a new root, and ${CANNOT_CONVERT}.`], `Pin root epoch ${stay}`);
+    throw new CommandError('REFUSED', lines.join('\n'));
+  }
+  return ['Note: seal the secrets again for this version. A machine does not boot with those of the earlier root.'];
 }
 
 /** A boot flow sends no pin, so the policy and the address must lead it to its root. @param pin hex; empty for none */

@@ -5,6 +5,7 @@ import { readEnum } from '../../lib/encoding/enum.js';
 import { limitCommandHeap } from '../../daemon/heap-limits.js';
 import type { CommandResult } from '../command-result.js';
 import { epochArgument, hexArguments, once, oneHexArgument, optionValue, several } from '../option-values.js';
+import { addNewKeysOptions, freshDiskOption } from '../new-keys-options.js';
 import { addRootEvidenceOptions } from '../online-options.js';
 import type { AskFleet } from './confirmation.js';
 import type { HistoryOptions } from './history.js';
@@ -56,7 +57,8 @@ export function policyCommand(askFleet: AskFleet | null): Command {
     )
     .option('--device <id>', 'confine the application to listed devices; may be repeated', hexArguments(32), [])
     .addOption(platformOption('add to the only platforms of the application'))
-    .addOption(projectOption());
+    .addOption(projectOption())
+    .addOption(freshDiskOption());
   const revoke = versionCommand(
     'revoke',
     'refuse a version, an application or an OS image from its next start',
@@ -103,12 +105,12 @@ function confirming(askFleet: AskFleet | null): Confirmed {
 function epochCommands(confirmed: Confirmed): Command[] {
   const appId = ['--app-id <hex>', 'the application', oneHexArgument(20)] as const;
   return [
-    editCommand('stay', 'keep applications on their root when the next one is activated', async (options) =>
+    keysCommand('stay', 'keep applications on their root when the next one is activated', async (options) =>
       (await epochs()).stay(options),
     )
       .option('--app-id <hex>', 'the application (default: all that do not stay yet)', oneHexArgument(20))
       .option('--root-epoch <number>', 'the root that they boot under; needed after an activation', epochArgument),
-    editCommand('move', 'end the stay of an application, so that it follows the current root', async (options) =>
+    keysCommand('move', 'end the stay of an application, so that it follows the current root', async (options) =>
       (await epochs())[options.all ? 'moveAll' : 'move'](options),
     )
       .option(...appId)
@@ -116,7 +118,7 @@ function epochCommands(confirmed: Confirmed): Command[] {
       .hook('preAction', (move) => {
         if (!('appId' in move.opts() || 'all' in move.opts())) move.error('error: give --app-id <hex> or --all');
       }),
-    editCommand('app-epoch', 'give an application new keys', async (options) => (await epochs()).appEpoch(options))
+    keysCommand('app-epoch', 'give an application new keys', async (options) => (await epochs()).appEpoch(options))
       .requiredOption(...appId)
       .requiredOption('--to <number>', 'its new app epoch', epochArgument),
     editCommand(
@@ -163,7 +165,7 @@ function kmsCommands(confirmed: Confirmed): Command[] {
           once,
         ),
     ),
-    editCommand(
+    keysCommand(
       'activate-root',
       'make a registered root the current one, once every replica holds it',
       async (options) => (await kms()).activateRoot(options),
@@ -274,6 +276,11 @@ function versionCommand(name: string, description: string, act: Act): Command {
   return editCommand(name, description, act)
     .argument('[file]', 'app-compose.json of the version')
     .option('--compose-hash <hash>', 'the version, in place of its file', oneHexArgument(32));
+}
+
+/** An edit that may give applications new keys. */
+function keysCommand(name: string, description: string, act: Act): Command {
+  return addNewKeysOptions(editCommand(name, description, act));
 }
 
 function editCommand(name: string, description: string, act: Act): Command {

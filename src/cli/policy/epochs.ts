@@ -1,7 +1,9 @@
 import type { CommandResult } from '../command-result.js';
 import { LOSE_MUTUAL_TLS } from '../delayed-effects.js';
 import { endStays, entryOf, markLeaked, partOf, refused, setAppEpoch, stayFields } from './changes.js';
+import { stepsAfter } from '../shared/project/new-keys.js';
 import { firstSafeEpochOf, shownRoot } from './command.js';
+import { editKeys } from './new-keys.js';
 import { announcedPlace, type PolicyOptions, usage } from './options.js';
 import { edit, type EditResult } from './run-edit.js';
 import type { PolicyDocument } from './document.js';
@@ -10,9 +12,11 @@ import { hasAllowedUnder, pastOfApp, readPast, versionsEverOf } from './past.js'
 
 type AppOptions = PolicyOptions & { readonly appId: string };
 
+const KEEP_STAY = 'Keep the stay';
+
 export function stay(options: PolicyOptions): Promise<CommandResult> {
   const { appId, rootEpoch: named } = options;
-  return edit(options, (policy) => {
+  const change = (policy: PolicyDocument): string[] => {
     const { current, isPending, shown } = rootsOf(policy);
     const epoch = named ?? current;
     if (epoch > current) throw usage(`root epoch ${epoch} is later than the current one, ${current}`);
@@ -43,11 +47,12 @@ export function stay(options: PolicyOptions): Promise<CommandResult> {
         `Then run \`dstack kms epochs rollback --root-epoch ${epoch}\` on every replica. Restart the gateway after that, unless that root has leaked: no later gateway accepts its guests.`,
       );
     return notes;
-  });
+  };
+  return editKeys(options, change, KEEP_STAY);
 }
 
 export function move(options: AppOptions): Promise<CommandResult> {
-  return edit(options, (policy) => {
+  const change = (policy: PolicyDocument): string[] => {
     const { path, rules } = entryOf(policy, options.appId);
     if (rules.rootEpoch === undefined) return [];
     const { current, isPending, shown: before } = rootsOf(policy);
@@ -74,22 +79,24 @@ export function move(options: AppOptions): Promise<CommandResult> {
         `Other applications stay on root epoch ${shown}, so this one needs kms_urls like https://root-${current}.<name of the KMS>:<port>.`,
       );
     return notes;
-  });
+  };
+  return editKeys(options, change, KEEP_STAY);
 }
 
 export function moveAll(options: PolicyOptions): Promise<CommandResult> {
-  return edit(options, (policy) => {
+  const change = (policy: PolicyDocument): string[] => {
     endStays(policy);
     return [`All dstack guests now boot only under the current root, which is root epoch ${rootsOf(policy).current}.`];
-  });
+  };
+  return editKeys(options, change, KEEP_STAY);
 }
 
 export function appEpoch(options: AppOptions & { readonly to: number }): Promise<CommandResult> {
-  return edit(options, (policy) => {
+  return editKeys(options, (policy) => {
     setAppEpoch(policy, options.appId, options.to);
     return [
       'Instances get the new keys when they restart. Every allowed version can still ask for the earlier ones.',
-      `Before you restart any, run \`dstack kms epochs --app-id ${options.appId}\`. It looks for guest images that cannot follow.`,
+      ...stepsAfter(options),
     ];
   });
 }
@@ -117,7 +124,7 @@ export async function leaked(options: AppOptions & { readonly to?: number }): Pr
     return [
       `Running instances keep the leaked keys, and none boots again: copy their data out first. ${LOSE_MUTUAL_TLS}`,
       'Warning: a guest image before upstream dstack 0.6.4 cannot open sealed secrets after app epoch 0, so upgrade such an image.',
-      `Before you seal, run \`dstack kms epochs --app-id ${options.appId}\` on every replica. It looks for such an image, and for app epochs that this leak record misses.`,
+      `Before you seal, run \`dstack kms epochs --app-id ${options.appId}\` on every replica. It looks for app epochs that this leak record misses.`,
       'Then allow a version that was never allowed before, replace and seal its secrets, and deploy it on a fresh disk.',
     ];
   });

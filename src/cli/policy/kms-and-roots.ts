@@ -7,6 +7,7 @@ import { namesPlatforms } from '../shared/project/platforms.js';
 import { attestationIn, demandListedMaker } from '../shared/evidence/listed-maker.js';
 import type { RootEvidenceOptions } from '../shared/evidence/root-options.js';
 import * as changes from './changes.js';
+import { editKeys } from './new-keys.js';
 import { editRevoking } from './revocation.js';
 import { announcedPlace, kmsSettingsOf, type PolicyOptions, usage } from './options.js';
 import { edit, type EditResult } from './run-edit.js';
@@ -122,5 +123,5 @@ export function activateRoot(options: RootOptions): Promise<CommandResult> {
     const ids = moved.map(([, id]) => id).join(', ');
     return moved.length === 0 ? [] : [`These applications do not stay, and follow the new root: ${ids}.`];
   };
-  return edit(options, change);
+  return editKeys(options, change, 'Keep the applications on their root with `dstack policy stay`');
 }

@@ -13,11 +13,12 @@ import {
   shellSystem,
 } from '../shared/development/system-file.js';
 import { readPolicyPlace } from '../shared/fleet-file/policy-places.js';
+import type { NewKeysOptions } from '../new-keys-options.js';
 import { readNamed } from '../run-command.js';
 import type { PlatformOptions } from './platforms.js';
 
 /** Hex is in lower case, without 0x. */
-export interface PolicyOptions extends PlatformOptions {
+export interface PolicyOptions extends PlatformOptions, NewKeysOptions {
   readonly policy?: string;
   readonly appId?: string;
   readonly composeHash?: string;

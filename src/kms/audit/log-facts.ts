@@ -3,11 +3,10 @@ import { z } from 'zod';
 import { isJsonObject } from '../../lib/encoding/json-fields.js';
 import { NO_LEAK } from '../epochs/app-leak.js';
 import { RELEASING_METHODS } from '../release/release-log.js';
-import { bootFlowOf, mayStrand, REBOOTED, UNNAMED } from '../rotation/key-history.js';
 import type { LogRecord } from './segment.js';
 
-/** Rows. The first two together fit a response of Admin.ListApplications. */
-export const MAX_ROWS = { boot: 5_000, caller: 15_000, version: 100_000, other: 10_000 };
+/** Rows. The callers fit a response of Admin.ListApplications. */
+export const MAX_ROWS = { caller: 20_000, version: 100_000, other: 10_000 };
 const OPERATIONS = new Map<unknown, string>(Object.entries(RELEASING_METHODS));
 
 const [text, number] = [z.string(), z.number()];
@@ -18,8 +17,9 @@ export const factSchema = z.discriminatedUnion('kind', [
     release: text,
     appId: text,
     composeHash: text,
-    osImageHash: text,
-    instanceId: text,
+    /** The stored format has these two, but nothing reads them. */
+    osImageHash: text.default(''),
+    instanceId: text.default('*'),
     client: text,
     rootEpoch: number,
     isGateway: z.boolean(),
@@ -43,14 +43,12 @@ export const factSchema = z.discriminatedUnion('kind', [
 export type Fact<Kind = string> = Extract<z.infer<typeof factSchema>, { kind: Kind }>;
 
 export class LogFacts {
-  /** The last boot of each instance. */
-  readonly #boots = new Table<Fact<'caller'>>();
   readonly #callers = new Table<Fact<'caller'>>();
   readonly #versions = new Table<Fact<'version'>>();
   readonly #others = new Table<Fact<'rollback' | 'image'>>();
 
   get all(): Fact[] {
-    return [...this.#callers.rows, ...this.#boots.rows, ...this.#versions.rows, ...this.#others.rows];
+    return [...this.#callers.rows, ...this.#versions.rows, ...this.#others.rows];
   }
 
   of<Kind extends Fact['kind']>(kind: Kind): Fact<Kind>[] {
@@ -78,8 +76,8 @@ export class LogFacts {
     }
     const isGateway = isJsonObject(certificate) && certificate['subject'] === 'dstack-gateway';
     if (!isGateway && operation !== 'app_get_key') return;
-    const call = { release: textOf('release'), instanceId: textOf('instanceId'), client: textOf('client') };
-    this.add({ kind: 'caller', time, appId, composeHash, osImageHash, rootEpoch, isGateway, ...call });
+    const call = { release: textOf('release'), client: textOf('client'), osImageHash: '', instanceId: '*' };
+    this.add({ kind: 'caller', time, appId, composeHash, rootEpoch, isGateway, ...call });
   }
 
   add(fact: Fact): void {
@@ -89,14 +87,12 @@ export class LogFacts {
   }
 
   /**
-   * Cuts the tables to their limits. Returns false if more was lost than the names of instances.
+   * Cuts the tables to their limits. Returns false if a row was lost.
    * @param slack the factor by which a table may exceed its limit before it is cut
    */
   trim(slack = 1): boolean {
-    for (const boot of this.#boots.cut(MAX_ROWS.boot, slack, ({ appId }) => appId, mayStrand))
-      this.#addUnnamed(boot, UNNAMED);
     return [
-      this.#callers.cut(MAX_ROWS.caller, slack, wayOf, mayStrand),
+      this.#callers.cut(MAX_ROWS.caller, slack, wayOf),
       this.#versions.cut(MAX_ROWS.version, slack, ({ appId }) => appId),
       this.#others.cut(MAX_ROWS.other, slack, ({ kind }) => kind),
     ].every((lost) => lost.length === 0);
@@ -121,28 +117,16 @@ export class LogFacts {
   }
 
   #addCaller(caller: Fact<'caller'>): void {
-    const { appId, instanceId } = caller;
-    if (bootFlowOf(caller) === null || instanceId === UNNAMED || instanceId === REBOOTED)
-      return this.#addUnnamed(caller, instanceId);
-    const key = `${appId},${instanceId}`;
-    const before = this.#boots.get(key);
-    if (before !== undefined) this.#addUnnamed(before, REBOOTED);
-    this.#boots.set(key, caller);
-  }
-
-  /** Only a boot that may strand its guest needs to keep its image, and whether the guest has booted since. */
-  #addUnnamed(caller: Fact<'caller'>, instanceId: string): void {
-    const row = mayStrand(caller) ? { ...caller, instanceId } : { ...caller, instanceId: UNNAMED, osImageHash: '' };
-    const key = `${wayOf(row)},${row.composeHash}`;
-    const known = this.#callers.get(key) ?? row;
-    known.time = Math.max(known.time, row.time);
+    const key = [wayOf(caller), caller.composeHash, caller.instanceId, caller.osImageHash].join();
+    const known = this.#callers.get(key) ?? { ...caller };
+    known.time = Math.max(known.time, caller.time);
     this.#callers.set(key, known);
   }
 }
 
 /** How an application has called, in whichever version. */
-function wayOf({ appId, release, client, rootEpoch, isGateway, instanceId, osImageHash }: Fact<'caller'>): string {
-  return [appId, release, client, rootEpoch, isGateway, instanceId, osImageHash].join();
+function wayOf({ appId, release, client, rootEpoch, isGateway }: Fact<'caller'>): string {
+  return [appId, release, client, rootEpoch, isGateway].join();
 }
 
 /** Rows in the order of their last use. It numbers them, since moving an entry of a Map leaves garbage for each record. */
@@ -165,11 +149,11 @@ class Table<Row> {
   }
 
   /** Removes and returns the oldest rows of the largest groups, so that no application displaces the others. */
-  cut(limit: number, slack: number, groupOf: (row: Row) => string, goesLast = (_row: Row) => false): Row[] {
+  cut(limit: number, slack: number, groupOf: (row: Row) => string): Row[] {
     if (this.#entries.size <= limit * slack) return [];
     const sizes = new Map<string, number>();
     const ranked = [...this.#entries.values()]
-      .toSorted((a, b) => Number(goesLast(b.row)) - Number(goesLast(a.row)) || b.used - a.used)
+      .toSorted((a, b) => b.used - a.used)
       .map(({ key, row }) => {
         const group = groupOf(row);
         const rank = sizes.get(group) ?? 0;

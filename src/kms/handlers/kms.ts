@@ -35,7 +35,6 @@ import { anonymous, attested, type Rpcs, rpcs, type Served } from '../../http/rp
 import type { ShownRoots } from '../epochs/shown-roots.js';
 import type { ClientHello } from '../../http/caller/tls-session.js';
 import { perObject } from '../../lib/async/per-object.js';
-import { equalBytes } from '../../lib/encoding/bytes.js';
 import { parseCertificate } from '../../lib/x509/certificate.js';
 import { readProof } from '../../lib/x509/dstack-extensions.js';
 import { isSystemReady } from '../../attestation/event-log/boundary.js';
@@ -188,7 +187,7 @@ function keyRequest(
     launchTicket,
     gpuBootRecord,
     epochs: epochsUnderPin(release.keyring, pinnedCaPubkey, { rootEpoch, appEpoch }),
-    client: pinnedCaPubkey.length > 0 ? 'pinned' : unpinnedClient(session?.peerCertificate, verified),
+    client: pinnedCaPubkey.length > 0 ? 'pinned' : unpinnedClient(verified),
     proof: session?.peerCertificate ? proofIn(session.peerCertificate).proof : undefined,
     shownRoot: shown.epochFor(session?.hello),
     sessionBound: boundMachine !== null,
@@ -197,15 +196,9 @@ function keyRequest(
   };
 }
 
-function unpinnedClient(certificate: Uint8Array | null | undefined, { attestation }: VerifiedAttestation): KeyClient {
-  if (!certificate || !issuance(certificate).isSelfIssued) return 'unpinned';
-  return isSystemReady(attestation.stack.runtimeEvents) ? 'application' : 'self-signed';
+function unpinnedClient({ attestation }: VerifiedAttestation): KeyClient {
+  return isSystemReady(attestation.stack.runtimeEvents) ? 'application' : 'unpinned';
 }
-
-const issuance = perObject((certificate: Uint8Array) => {
-  const { issuerRaw, subjectRaw } = parseCertificate(certificate);
-  return { isSelfIssued: equalBytes(issuerRaw, subjectRaw) };
-});
 
 const proofIn = perObject((certificate: Uint8Array) => ({
   proof: readProof(parseCertificate(certificate)) ?? undefined,

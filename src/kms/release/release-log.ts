@@ -42,11 +42,8 @@ export function foundTcbStatus({ platform, tcbStatus }: VerifiedAttestation): st
   return platform.kind === 'aws-nitro-tpm' ? '' : tcbStatus;
 }
 
-/**
- * How a caller asked for keys, which tells what a rotation does to it. Of boot flows, only those since dstack 0.6.4 sign
- * their own certificate. `application` is such a certificate from after the boot, which says nothing about the flow.
- */
-export type KeyClient = 'pinned' | 'self-signed' | 'application' | 'unpinned';
+/** How a caller asked for keys: with a pin, without one after its boot (`application`), or without one otherwise. */
+export type KeyClient = 'pinned' | 'application' | 'unpinned';
 
 /** Something that is about to leave this KMS. */
 export interface Release {

@@ -5,7 +5,7 @@ import {
   oldestRootOf,
 } from '../authorization/app-authorizer.js';
 import type { Keyring } from '../keys/keyring.js';
-import { appList, type Findings, type KeyHistory, LOG_LIMITS, NAMED_APPS, survivesNewKeys } from './key-history.js';
+import { appList, type Findings, type KeyHistory, LOG_LIMITS, NAMED_APPS } from './key-history.js';
 import { diagnosed, type DiagnosticCode } from '../../lib/errors/diagnostic.js';
 
 export interface ApplicationSources {
@@ -154,8 +154,7 @@ function stranded(apps: Applications, next: number, isUrgent: boolean, remedy?: 
     const text = `activating root epoch ${next} would strand applications that do not stay, and are not known to be safe by their pin: ${names}. Their guests would get other keys, or no longer boot`;
     return remedy === undefined ? diagnosed(text, STRANDED[policyKind]) : `${text}. ${remedy}`;
   });
-  const hasGuests = (id: string): boolean =>
-    id === gateway || [...(history.apps.get(id)?.bootFlows.values() ?? [])].some((flow) => flow !== 'unknown');
+  const hasGuests = (id: string): boolean => id === gateway || history.apps.get(id)?.hasBooted === true;
   // Scripts rely on a clean report where all clients send their pin, which a replica that never saw them cannot tell.
   const found = ids.some(hasGuests) ? { problems } : { problems: [], doubts: problems };
   const returned = candidates.filter((id) => (history.apps.get(id)?.newestRoot ?? 0) >= next);
@@ -167,7 +166,7 @@ function stranded(apps: Applications, next: number, isUrgent: boolean, remedy?: 
         `These had moved to root epoch ${next} before a rollback: ${names}. If they pin an earlier root now, give them the usual address in kms_urls before the activation.`,
     ),
   );
-  return { ...found, notes: [...(policyKind === 'listed' ? [] : diskNotes(ids, apps)), ...notes] };
+  return { ...found, notes };
 }
 
 async function droppedOf(ids: readonly string[], source: EpochSource): Promise<readonly string[]> {
@@ -180,11 +179,7 @@ async function droppedOf(ids: readonly string[], source: EpochSource): Promise<r
 function leftBehind({ history, gateway, candidates, stays }: Applications, roots: Roots): Findings {
   const ids = candidates.filter((id) => {
     const app = history.apps.get(id);
-    return (
-      app !== undefined &&
-      app.bootFlows.size > 0 &&
-      app.newestRoot < Math.min(stays.get(id) ?? Infinity, roots.currentEpoch)
-    );
+    return app?.hasBooted === true && app.newestRoot < Math.min(stays.get(id) ?? Infinity, roots.currentEpoch);
   });
   if (ids.length === 0) return NOTHING;
   const remedy = ids.some((id) => (history.apps.get(id)?.newestRoot ?? 0) < roots.firstSafeEpoch())
@@ -209,12 +204,10 @@ function staying(apps: Applications, roots: Roots, oldest: number, isConfirmed: 
         `applications stay on root epoch ${epoch}, which has leaked: ${names}. Deploy them with the new pin on a fresh disk, and end their stay`,
       );
   }
-  const movable = behind.filter((id) => (stays.get(id) ?? 0) >= firstSafe);
   const later = apps.candidates.filter(
     (id) => stays.get(id) !== oldest && (history.apps.get(id)?.newestRoot ?? 0) > oldest,
   );
   notes.push(
-    ...diskNotes(movable, apps),
     `The usual address shows root epoch ${oldest}${isConfirmed ? '' : ' once the stay is confirmed'}. A guest that pins root epoch ${current} needs kms_urls like https://root-${current}.<name of the KMS>:<port>.`,
     ...sentence(
       later,
@@ -236,15 +229,6 @@ function staying(apps: Applications, roots: Roots, oldest: number, isConfirmed: 
     notes.push(`${action}: the audit log shows no certificate for it under root epoch ${current}.`);
   }
   return { problems, notes };
-}
-
-function diskNotes(ids: readonly string[], { history, gateway }: Applications): string[] {
-  const those = (answer: string): string[] => ids.filter((id) => survivesNewKeys(history, id) === answer);
-  const old = (names: string): string =>
-    `These probably boot an image before upstream dstack 0.6.4, and cannot move their disk: ${names}. Upgrade the image first, or use a fresh disk.`;
-  const unknown = (names: string): string =>
-    `The audit log does not say whether these can move their disk, which takes an image of upstream dstack 0.6.4 or later: ${names}.`;
-  return [...sentence(those('no'), gateway, old), ...sentence(those('unknown'), gateway, unknown)];
 }
 
 /** None without an application. */

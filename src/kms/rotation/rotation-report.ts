@@ -21,7 +21,7 @@ import {
   unconfirmedProblem,
   withFindings,
 } from '../epochs/epoch-report.js';
-import { appEpochFindings, type Findings, NAMED_APPS } from './key-history.js';
+import { type Findings, NAMED_APPS } from './key-history.js';
 import type { EpochLogs, NextActivation } from './next-activation.js';
 import type { EpochComparison } from '../replicas/epoch-comparison.js';
 import type { ServedEpochs } from '../epochs/served-epochs.js';
@@ -121,7 +121,7 @@ function applicationSources({ rules, served, logs }: ReportSources): Application
   return { policy: rules.authorizer, oldestServed: served.oldestRootEpoch, history: () => logs.history() };
 }
 
-/** The answer of `dstack kms epochs --app-id`: what a new app epoch would break, and what the last one missed. Never rejects. */
+/** The answer of `dstack kms epochs --app-id`: the application's epoch, and what its leak record misses. Never rejects. */
 export async function appEpochReport(
   keyring: Keyring,
   appId: string,
@@ -132,11 +132,10 @@ export async function appEpochReport(
   // A policy service may tell of a leak only when it is asked. `published` then records what it told.
   if (source.kind !== 'monotonic') await apps.refresh(appId).then(() => peers.look(appId));
   const epoch = await guard.published(keyring, rules.authorizer, appId, 'admin').catch(messageChain);
-  const history = await logs.history();
-  const { problems, notes } = appEpochFindings(history, appId);
   const rollbacks = apps.rollbacks().filter((one) => one.appId === appId);
   const leaked = served.leaks.get(appId)?.appEpoch;
   const raised = leaked === undefined ? [] : await alarms?.look().then(() => alarms.list());
+  const lacksRecords = leaked !== undefined && (await logs.history()).extent !== 'whole';
   const mark =
     leaked === undefined ? 'of no leak by its own policy' : `that its keys have leaked up to app epoch ${leaked}`;
   const isNamed = typeof epoch === 'number';
@@ -148,12 +147,11 @@ export async function appEpochReport(
       ...rollbacks.map(describeRollback),
       ...unrecorded(served),
       ...(await pastTheMark(appId, served, logs)),
-      ...(leaked !== undefined && history.extent !== 'whole' ? [`this KMS has no whole audit log, ${UNBLOCKED}`] : []),
+      ...(lacksRecords ? [`this KMS has no whole audit log, ${UNBLOCKED}`] : []),
       ...(raised?.length ? [PEER_LOST_RECORDS] : []),
       ...peers.problemsOf(appId),
-      ...problems,
     ],
-    notes: [...state, ...(leaked === undefined ? [] : [UNSEEN]), ...notes, ...peers.uncompared.map(({ text }) => text)],
+    notes: [...state, ...(leaked === undefined ? [] : [UNSEEN]), ...peers.uncompared.map(({ text }) => text)],
   };
 }
 

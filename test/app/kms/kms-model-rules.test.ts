@@ -99,7 +99,7 @@ describe('a planned rotation', () => {
   it('names a replica whose copy of the policy lacks a stay', async () => {
     const { fleet } = await after({ app: 'F1' }, ['join'], ...ROTATION);
     expect((await fleet.at(0).epochs()).problems).toEqual([]);
-    await move({ policy: fleet.at(1).workspace.policyFile, json: true, appId: appIdOf('app') });
+    await move({ policy: fleet.at(1).workspace.policyFile, json: true, appId: appIdOf('app'), freshDisk: true });
     expect((await fleet.at(0).epochs()).problems.join()).toContain(`serves root epoch 1 of ${appIdOf('app')}`);
   });
 
@@ -341,12 +341,6 @@ it.each<[string, Step[], number]>([
 ])('a joined or restored replica under an old policy serves no earlier %s', async (_, steps, versions) => {
   const world = await after({}, ...steps, ['join', 0, versions], ['restore', 0, versions]);
   expect(answering(world).lastIndexOf(true), 'only their source gives keys').toBe(0);
-});
-
-it('a running caller does not pass for a newer boot flow', async () => {
-  const world = await after({ app: 'F1' }, ['stealKeys', 'app']);
-  const report = await world.fleet.at(0).admin('CheckAppEpoch', { app_id: appIdOf('app') });
-  expect(report.json()['problems']).toEqual([expect.stringContaining('an older boot flow')]);
 });
 
 it('a root that is activated again needs another restart of the gateway', async () => {

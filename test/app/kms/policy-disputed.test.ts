@@ -77,7 +77,7 @@ describe.each(['own file', 'service'] as const)('%s', (where) => {
   it('neither a key nor a public key is of an app epoch that a restored copy has left', async () => {
     const { kms, options } = await restored();
     expect(await publicKeyOf(kms, REVOKED)).toBeDefined();
-    await appEpoch({ ...options, appId, to: 1 });
+    await appEpoch({ ...options, appId, to: 1, freshDisk: true });
     expect(await served(kms)).toEqual([true, false]);
     await expect.poll(() => publicKeyOf(kms, REVOKED), SETTLED).toBeUndefined();
     expect(await publicKeyOf(kms, KEPT)).toBeDefined();

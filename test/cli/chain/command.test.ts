@@ -76,7 +76,7 @@ it('prepares and activates epochs, and revokes in every row, prepared ones too',
   await refuses('register', { ...IMAGE, root: [root.roots] }, 'need its file in --roots', 'USAGE');
   await send('register', { ...root, insecureUnverified: true });
   await expect(run('register', { rootEpoch: 1, activate: true })).rejects.toThrow('--activate needs');
-  await send('register', { ...next, ...VERSION, appEpoch: 1, activate: true });
+  await send('register', { ...next, ...VERSION, appEpoch: 1, activate: true, freshDisk: true });
   expect(await later().authorizeApp(MACHINE, 'app_get_key')).toMatchObject({ epochs: { rootEpoch: 1, appEpoch: 1 } });
   await refuses('register', { ...next, rootEpoch: 0, activate: true }, 'only root epoch 2 can be activated');
   await refuses('register', { ...VERSION, appEpoch: 0, activate: true }, 'epochs do not go back');
@@ -246,7 +246,14 @@ it.each(['cert_dir', 'keyring_dir'])('activates only the root that is in %s, and
   writeFileSync(join(folder, 'root-epoch'), '1');
   const config = join(folder, 'kms.toml');
   writeFileSync(config, stringify({ core: { [key]: folder, auth_api: { type: 'chain', chain: node.settings } } }));
-  const next = { ...IMAGE, mrAggregated: [MEASUREMENT], kmsDevice: [DEVICE], rootEpoch: 1, activate: true };
+  const next = {
+    ...IMAGE,
+    mrAggregated: [MEASUREMENT],
+    kmsDevice: [DEVICE],
+    rootEpoch: 1,
+    activate: true,
+    freshDisk: true,
+  };
   await addRoot(node, 1);
   expect(await run('register', next)).toMatchObject(says(0, 'no key directory was compared'));
   for (const roots of [{}, { roots: rootsFile(1) }])
@@ -279,7 +286,7 @@ it('warns of what the next root epoch lacks, and closes a retired one', async ()
   expect(await run('register', { ...next, mrAggregated: [filled(8)] })).toMatchObject(
     says(0, 'no KMS that serves now'),
   );
-  const whole = { ...next, osImage: [inUse, filled(9)], config, activate: true };
+  const whole = { ...next, osImage: [inUse, filled(9)], config, activate: true, freshDisk: true };
   expect((await run('register', whole)).output).not.toMatch(/is in use|serves now|no audit log/);
   expect(await run('register', whole)).toMatchObject(says(0, `send their pin: ${release.admission.bootInfo.appId}`));
   await send('register', whole);
@@ -289,10 +296,12 @@ it('warns of what the next root epoch lacks, and closes a retired one', async ()
 
 it('warns of an entry that earlier epochs lack', async () => {
   const version = { appId: APP_ID, composeHash: [filled(2)], appEpoch: 1 };
-  expect(await run('register', { ...version, activate: true })).toMatchObject(says(0, 'is not in app epoch 0'));
-  const { output } = await run('register', { ...VERSION, appEpoch: 1, activate: true });
+  expect(await run('register', { ...version, activate: true, freshDisk: true })).toMatchObject(
+    says(0, 'is not in app epoch 0'),
+  );
+  const { output } = await run('register', { ...VERSION, appEpoch: 1, activate: true, freshDisk: true });
   expect(output).not.toContain('is not in');
-  expect(output).toMatch(/is in app epoch 0 too. After a leak that is unsafe[^]*a new app epoch may strand/);
+  expect(output).toMatch(/is in app epoch 0 too. After a leak that is unsafe[^]*deploy it on fresh disks/);
   expect((await run('register', version)).output).not.toContain('unsafe');
   await addRoot(node, 1);
   await activateRoot(node, 1);

@@ -4,7 +4,7 @@ import { APP_ID, COMPOSE, DEVICE, filled, MEASUREMENT, OS_IMAGE } from '../../su
 
 vi.setConfig({ testTimeout: 60_000 });
 const KMS = { osImage: [OS_IMAGE], mrAggregated: [MEASUREMENT], kmsDevice: [DEVICE] };
-const ACTIVATION = { ...KMS, rootEpoch: 1, activate: true };
+const ACTIVATION = { ...KMS, rootEpoch: 1, activate: true, freshDisk: true };
 const LATE = { osImage: [filled(6)] };
 const IMAGE_IN = 'allowedOsImagesAtEpoch(uint256,bytes32)';
 const KMS_IN = 'kmsAllowedAggregatedMrsAtEpoch(uint256,bytes32)';
@@ -103,7 +103,7 @@ it("carries no old KMS into a new root's epoch, and warns of one after the activ
 
 it('writes a new version to an app epoch whose advance waits, but no earlier version', async () => {
   const { run, propose, complete, importFile, read } = await startGoverned();
-  const advance = { appId: APP_ID, composeHash: [filled(2)], appEpoch: 1, activate: true };
+  const advance = { appId: APP_ID, composeHash: [filled(2)], appEpoch: 1, activate: true, freshDisk: true };
   expect((await propose('register', advance, 'advance')).output).toContain(`${COMPOSE} lapses when app epoch 1`);
   const old = { appId: APP_ID, composeHash: [COMPOSE] };
   expect((await run('register', old)).roles).toEqual([]);

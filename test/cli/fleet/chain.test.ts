@@ -91,7 +91,9 @@ it('creates and activates no root beside a KMS that the folder does not know', a
   expect(await finish('rotate --activate', 1)).toMatch(
     /nothing was activated.*dstack chain revoke --mr-aggregated e{64}/s,
   );
-  expect(await sign(`rotate --activate --without ${other}`)).toMatch(
+  expect(await operator.run(`rotate --activate --without ${other}`, 1)).toMatch(/would not boot.*add --fresh-disk/s);
+  expect(files()).toEqual([]);
+  expect(await sign(`rotate --activate --without ${other} --fresh-disk`)).toMatch(
     /cannot let an application stay.*cannot be undone/s,
   );
   expect(await finish('rotate --activate')).toContain('Every replica serves root epoch 1');

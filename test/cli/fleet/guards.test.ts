@@ -103,7 +103,7 @@ it('rotates nothing under a policy service whose policy it cannot read', async (
 });
 
 it('finishes an activation that was made by hand', async () => {
-  await operator.editPolicy('activate-root --root-epoch 1');
+  await operator.editPolicy('activate-root --root-epoch 1 --fresh-disk');
   await operator.runTwice('rotate --activate');
 });
 
@@ -128,7 +128,7 @@ it('marks the leak of an application once, however often it runs', async () => {
   for (let round = 0; round < 2; round++) await operator.runTwice(`rotate --leaked --app ${APP.appId} --to 1`);
   expect(operator.policy.apps[APP.appId]).toMatchObject({ currentAppEpoch: 1, leak: { appEpoch: 0 } });
   expect(await operator.key(operator.portOf('b'))).toContain('leaked');
-  await operator.editPolicy(`app-epoch --app-id ${APP.appId} --to 2`);
+  await operator.editPolicy(`app-epoch --app-id ${APP.appId} --to 2 --fresh-disk`);
   expect(await operator.run('status', 1)).toContain('would make the keys of an earlier epoch current again');
 });
 

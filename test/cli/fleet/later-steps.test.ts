@@ -43,7 +43,7 @@ it('an activation waits for the agents, and keeps a move', async () => {
   await allow(STAYING, 1);
   await operator.run('backup');
   await operator.run('rotate', 4);
-  await operator.editPolicy(`move --app-id ${APP.appId}`);
+  await operator.editPolicy(`move --app-id ${APP.appId} --fresh-disk`);
   await allow(ADDED, 2);
   expect(await fetchSvid('b')).toHaveProperty('certificate');
   expect(await operator.key(operator.portOf('b')), 'a call without a pin').toMatch(/^[0-9a-f]{64}$/);

@@ -96,8 +96,9 @@ it('upgrades in three commands, and loses no call', async () => {
 });
 
 it('gives one application new keys, once', async () => {
-  await operator.runKilled(`rotate --app ${APP.appId} --to 1`);
-  expect(await operator.run(`rotate --app ${APP.appId} --to 1`)).not.toContain('seal its secrets again');
+  expect(await operator.run(`rotate --app ${APP.appId} --to 1`, 1)).toContain('add --fresh-disk');
+  await operator.runKilled(`rotate --app ${APP.appId} --to 1 --fresh-disk`);
+  expect(await operator.run(`rotate --app ${APP.appId} --to 1`)).toContain('at app epoch 1');
   const keys = new Set(await Promise.all(addresses.map((port) => operator.key(port))));
   expect([...keys]).toEqual([expect.stringMatching(/^[0-9a-f]{64}$/)]);
   expect(keys).not.toContain(key);

@@ -254,10 +254,9 @@ describe('rotate', () => {
     await refuses(deviceAndImageOf(fleet, simulated), 'so its device is not known');
   });
 
-  it('refuses an unknown application, an app epoch that strands a guest, and one that the thief may have', async () => {
-    const { answers, at, run, withPolicy } = await soundFleet();
+  it('refuses an unknown application, and an app epoch that the thief may have', async () => {
+    const { answers, at, withPolicy } = await soundFleet();
     await refuses(rotateApp(withPolicy({}), APP, undefined), `the policy has no application ${APP}`);
-    await refuses(rotateApp(run(), APP, 1), `may strand ${APP}`);
     answers.GetSealedEnvPubKey = ok({ ...sealingKey(1), leak_notice: '00'.repeat(36), leaked: true });
     const marked = withPolicy({ apps: { [APP]: { currentAppEpoch: 1, leak: { appEpoch: 0, composeHashes: [] } } } });
     await refuses(rotateLeakedApp(marked, APP, 1), 'did not get the whole audit log of kms-a');
@@ -265,18 +264,13 @@ describe('rotate', () => {
     await refuses(rotateLeakedApp(marked, APP, 1), 'the thief may have it: repeat this command with --leaked --to 2');
   });
 
-  it('counts a guest with an older boot flow until the policy refuses its image', async () => {
-    const { admin, withPolicy } = await soundFleet();
-    const boot = { release: 'GetAppKey', app_id: APP, instance_id: '*' };
-    const callers = [{ ...boot, client: 'unpinned', os_image_hash: STRANGER }];
-    admin['ListApplications'] = { extent: 'whole', callers };
-    const apps = { [APP]: { composeHashes: [STRANGER], allowAnyDevice: true } };
-    const rotate = (...osImages: string[]) => rotateApp(withPolicy({ osImages, apps }), APP, 1);
-    await refuses(rotate(), 'would probably strand');
-    callers.push({ ...boot, client: 'self-signed', os_image_hash: '' });
-    await refuses(rotate(STRANGER), 'remove their image from the policy');
+  it('raises no app epoch under which a disk would not open, unless the owner has chosen a fresh one', async () => {
+    const run = (await soundFleet()).withPolicy({
+      apps: { [APP]: { composeHashes: [STRANGER], allowAnyDevice: true } },
+    });
+    await refuses(rotateApp(run, APP, 1), `Version ${STRANGER} of ${APP} is not known to open its old disk`);
     // It gets as far as editing the policy.
-    await expect(rotate()).rejects.toThrow('needs the root in rootEpochs');
+    await expect(rotateApp({ ...run, newKeys: { freshDisk: true } }, APP, 1)).rejects.toThrow('needs the root');
   });
 
   it('takes no app epoch that the root has not signed, although the certificate lists no roots', async () => {

@@ -197,7 +197,7 @@ it('the printed steps end the outage, and no revoked version gets a key', { time
 
   // A leak is marked after the restore, and the backup has a later app epoch than the policy.
   const beforeEpoch = await revokeFirst('without');
-  await fleet.shell(`dstack policy app-epoch --app-id ${APP.appId} --to 1`);
+  await fleet.shell(`dstack policy app-epoch --app-id ${APP.appId} --to 1 --fresh-disk`);
   await fleet.serves('kept', 'second');
   await fleet.operator.run('backup');
   server.sql(beforeEpoch);
@@ -227,7 +227,7 @@ it('the printed steps end the outage, and no revoked version gets a key', { time
     await fleet.operator.run('backup');
     server.sql(dump);
   };
-  const raise = (to: number) => fleet.shell(`dstack policy app-epoch --app-id ${APP.appId} --to ${to}`);
+  const raise = (to: number) => fleet.shell(`dstack policy app-epoch --app-id ${APP.appId} --to ${to} --fresh-disk`);
   await loseEdits(() => raise(3));
   await markLeak();
   await allowMended('d4');

@@ -185,10 +185,10 @@ it('a move before the activation holds, in any copy of the folder', async () => 
   await policy(`allow --app-id ${moved} --compose-hash ${'11'.repeat(32)}`);
   await fleet('rotate', 4);
   expect(await policy('list')).toContain(`apps.${moved}.rootEpoch`);
-  await policy(`move --app-id ${moved}`);
+  await policy(`move --app-id ${moved} --fresh-disk`);
   // This one has called without a pin.
-  await policy(`stay --app-id ${APP.appId} --root-epoch 2`);
-  await policy(`move --app-id ${APP.appId}`);
+  await policy(`stay --app-id ${APP.appId} --root-epoch 2 --fresh-disk`);
+  await policy(`move --app-id ${APP.appId} --fresh-disk`);
   rmSync(at('app-epochs.json'));
   const key = await keyAt('c');
   await fleet('rotate --activate');

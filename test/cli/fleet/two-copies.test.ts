@@ -168,9 +168,9 @@ it('takes a second leak of an application for no repetition of the first', async
 
 it('goes on after a confirmed rollback, and takes no epoch from before it for a leak', async () => {
   const before = readFileSync(own, 'utf8');
-  await operator.run(`rotate --app ${APP.appId} --to 3`, 4);
+  await operator.run(`rotate --app ${APP.appId} --to 3 --fresh-disk`, 4);
   bring();
-  expect(await operator.run(`rotate --app ${APP.appId} --to 3`)).toContain('seal its secrets again');
+  expect(await operator.run(`rotate --app ${APP.appId} --to 3 --fresh-disk`)).toContain('Seal its secrets again');
   writeFileSync(own, before);
   bring();
   expect(await operator.run('status', 1)).toContain('has lost an app epoch');

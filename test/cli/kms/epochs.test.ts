@@ -21,8 +21,7 @@ it('advises an activation only when it strands nobody, or follows a leak', async
   const { call, owner } = kms;
   const guest = hex(GUEST.appId);
   await pinnedClient(portOf(kms.app), AGENT, await kms.newest()).getKey('a');
-  expect(await shown(checkAppEpoch(call, guest))).toMatch(/^1 PROBLEM: a new app epoch may strand/);
-  expect(await shown(checkAppEpoch(call, hex(AGENT.appId)))).toMatch(/^0 /);
+  expect(await shown(checkAppEpoch(call, guest))).toMatch(/^0 .*at app epoch 0.*only on a fresh disk/s);
   await expect(checkAppEpoch(call, 'ab')).rejects.toThrow('20 bytes');
 
   await owner.register(await kms.newest('CreateRootEpoch'));
@@ -40,7 +39,9 @@ it('advises an activation only when it strands nobody, or follows a leak', async
   expect(await shown(createEpoch(call, false, true))).toMatch(/^0 .*current +\w+ +leaked\n +2 +unregistered +\w+\n/s);
   await kms.key(AGENT);
   await owner.register(await kms.newest());
-  expect(await shown(listEpochs(call))).toMatch(/^0 .*activate it.*a new pin and a fresh disk/s);
+  expect(await shown(listEpochs(call))).toMatch(
+    /^0 .*activate-root --root-epoch 2 --fresh-disk.*a new pin and a fresh disk/s,
+  );
   await owner.activate(await kms.newest());
   expect(await shown(listEpochs(call))).toMatch(new RegExp(`^1 .*which has leaked: ${guest}`, 's'));
   expect(await shown(createEpoch(call, false))).toMatch(/^0 .*which has leaked.*Register epoch 3/s);

@@ -52,7 +52,7 @@ it("leads from a key to a signature in both languages, and to a third party's ch
     execFileSync(process.execPath, [join(root, 'bin/dstack.mjs'), ...words], inFolder);
   const policy = ['--policy', join(dev, 'policy.json')];
   dstack('policy', 'register-root', join(dev, 'kms-keys/bootstrap-info.json'), '--root-epoch', '0', ...policy);
-  dstack('policy', 'app-epoch', '--app-id', appId, '--to', '1', ...policy);
+  dstack('policy', 'app-epoch', '--app-id', appId, '--to', '1', '--fresh-disk', ...policy);
   await stop();
   const afterRestart = (program: string) => dstack('dev', '--dir', dev, '--', process.execPath, program).trim();
   expect(afterRestart('old-wallet.mjs')).toBe(address);

@@ -1,18 +1,17 @@
 import { join } from 'node:path';
 import { expect, it } from 'vitest';
 import { keyHistory } from '../../../src/kms/audit/log-history.js';
-import { survivesNewKeys } from '../../../src/kms/rotation/key-history.js';
 import type { Release } from '../../../src/kms/release/release-log.js';
 import { openLog, releaseOf } from '../../support/kms/audit-log.js';
 import { scratch } from '../../support/native/addon.js';
 
 const certificate = { subject: 'dstack-gateway' } as NonNullable<Release['certificate']>;
-const CALLS: [calls: Partial<Release>[], isPinned: boolean, survives: string][] = [
-  [[{ client: 'pinned' }, { method: 'SignCert', certificate }], true, 'yes'],
-  [[{ client: 'unpinned' }, { client: 'pinned' }], false, 'no'],
-  [[{ client: 'unpinned' }, { client: 'self-signed' }], false, 'yes'],
-  [[{ method: 'GetKey', client: 'unpinned' }], false, 'yes'],
-  [[{}, { client: 'pinned' }], false, 'unknown'],
+const CALLS: [calls: Partial<Release>[], isPinned: boolean, hasBooted: boolean][] = [
+  [[{ client: 'pinned' }, { method: 'SignCert', certificate }], true, false],
+  [[{ client: 'unpinned' }, { client: 'pinned' }], false, true],
+  [[{ client: 'application' }], false, false],
+  [[{ method: 'GetKey', client: 'unpinned' }], false, false],
+  [[{}, { client: 'pinned' }], false, true],
 ];
 const idOf = (row: number): string => String(row).repeat(40);
 
@@ -24,7 +23,7 @@ it('reads from the log how each application fetches its keys', async () => {
     for (const call of calls) await audit.append({ ...releaseOf(idOf(row), 'peer'), ...call });
   await audit.close();
   const history = await keyHistory(directory);
-  expect([...history.apps].map(([id, { isPinned }]) => [isPinned, survivesNewKeys(history, id)])).toEqual(
+  expect([...history.apps.values()].map(({ isPinned, hasBooted }) => [isPinned, hasBooted])).toEqual(
     CALLS.map((row) => row.slice(1)),
   );
   expect(history).toMatchObject({ extent: 'whole', gatewayRoots: new Map([[idOf(0), 0]]) });

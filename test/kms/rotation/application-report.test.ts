@@ -4,27 +4,23 @@ import type { AddressInfo } from 'node:net';
 import { expect, it, onTestFinished } from 'vitest';
 import type { AuthorizerInfo, EpochSource } from '../../../src/kms/authorization/app-authorizer.js';
 import { applicationReport } from '../../../src/kms/rotation/application-report.js';
-import { appEpochFindings, type KeyHistory, NO_HISTORY } from '../../../src/kms/rotation/key-history.js';
+import { type KeyHistory, NO_HISTORY } from '../../../src/kms/rotation/key-history.js';
 import { createWebhookPolicy } from '../../../src/kms/policy/webhook/webhook-policy.js';
 import { AS_SERVICE, asChain, asFile } from '../../support/kms/held-roots.js';
 
 const GATEWAY = 'ab'.repeat(20);
-const guest = (flow: 'old' | 'new' | 'unknown') => ({
-  isPinned: false,
-  newestRoot: 0,
-  bootFlows: new Map([['1', flow]]),
-});
+const GUEST = { isPinned: false, newestRoot: 0, hasBooted: true };
 const HISTORY: KeyHistory = {
   extent: 'whole',
   callers: [],
   apps: new Map([
-    ['agent', { isPinned: true, newestRoot: 0, bootFlows: new Map() }],
-    ...(['old', 'new', 'unknown'] as const).map((flow) => [flow, guest(flow)] as const),
+    ['agent', { isPinned: true, newestRoot: 0, hasBooted: false }],
+    ...['old', 'new', 'unknown'].map((id) => [id, GUEST] as const),
   ]),
   gatewayRoots: new Map(),
 };
 const FILE = asFile(new Map(['agent', 'old', 'new', 'unseen', GATEWAY].map((id) => [id, 0])));
-const MOVED = { apps: new Map([['new', { ...guest('new'), newestRoot: 1 }]]) };
+const MOVED = { apps: new Map([['new', { ...GUEST, newestRoot: 1 }]]) };
 const ALL = { agent: 0, old: 0, new: 0, unseen: 0, [GATEWAY]: 0 };
 
 interface Situation {
@@ -86,7 +82,7 @@ it.each<[string, Situation, RegExp, RegExp]>([
     'a contract',
     asChain(async () => undefined),
     /gateway\), agent, old, new, unknown\..*APP_STRANDED_BY_CONTRACT/,
-    /their disk: old\./,
+    /ask every replica/,
   ],
   [
     'dropped ones',
@@ -99,7 +95,7 @@ it.each<[string, Situation, RegExp, RegExp]>([
     'an activation',
     { ...FILE, active: true, stays: ALL },
     /^$/,
-    /epoch 0: agent, old, new.*disk: old\..*later: unseen.*root-1\..*Restart the gateway/s,
+    /epoch 0: agent, old, new.*root-1\..*Restart the gateway/s,
   ],
   [
     'a restarted gateway',
@@ -137,7 +133,7 @@ it.each<[string, Situation, RegExp, RegExp]>([
 });
 
 it('asks a service about each of 1,000 applications, and takes no silence for a stay', async () => {
-  const history = { apps: new Map(Array.from({ length: 1000 }, (_, at) => [String(at), guest('new')])) };
+  const history = { apps: new Map(Array.from({ length: 1000 }, (_, at) => [String(at), GUEST])) };
   const server = createServer(({ url }, response) => {
     response.writeHead(url === '/app/0x500' ? 500 : 200).end('{"currentAppEpoch":0,"appRootEpoch":0}');
   }).listen(0, '127.0.0.1');
@@ -146,11 +142,6 @@ it('asks a service about each of 1,000 applications, and takes no silence for a 
   const url = `http://127.0.0.1:${(server.address() as AddressInfo).port}`;
   const { epochSource } = createWebhookPolicy({ url, version: '0', calls: 'authorize' });
   expect((await report({ epochSource, history, stays: {} })).problems).toMatch(/their pin: 500\./);
-});
-
-it('calls a new app epoch safe only where the log shows no boot flow that may be old', () => {
-  const ids = [...HISTORY.apps.keys(), 'unseen'];
-  expect(ids.filter((id) => appEpochFindings(HISTORY, id).problems.length === 0)).toEqual(['agent', 'new']);
 });
 
 it.each([

@@ -78,10 +78,9 @@ class Site {
     return { epoch, leaked, uncompared: key['uncompared'] === true };
   }
 
-  /** Of `dstack kms epochs --app-id`, without the doubt of a replica that the application has never called. */
+  /** Of `dstack kms epochs --app-id`. */
   async problems() {
-    const { problems } = await this.replica.epochs('CheckAppEpoch', { app_id: ID });
-    return problems.filter((text) => !text.startsWith('a new app epoch may strand'));
+    return (await this.replica.epochs('CheckAppEpoch', { app_id: ID })).problems;
   }
 
   /** null for a refusal. */

@@ -13,6 +13,7 @@ import { converge } from '../planner/converge.js';
 import { RULES } from '../planner/rules.js';
 import { readPolicy } from '../policy/change-policy.js';
 import { refused, type Run } from '../run.js';
+import { demandBootUnderNewRoot } from './next-versions.js';
 import { allowancesDue, creationsDue, lastChangeNumber } from './requests.js';
 import { type Pinned, presentVersion, rootToPin, writeEnclaveSettings } from './versions.js';
 
@@ -69,6 +70,7 @@ async function requestAll(run: Run, entries: readonly AppEntry[], pinned: Pinned
       assertNotBeingRevoked(entry, app, present);
       // A repeated command must not propose again what the signers have just cancelled.
       const isDue = due.has(`${name}@${present.number}`);
+      if (!isDue && entry.kind !== 'enclave') await demandBootUnderNewRoot(run, entry, app, present);
       const version: Version = isDue ? present : { ...present, request: { to: 'allow', after } };
       const versions = [...app.versions.filter(({ number }) => number !== version.number), version];
       apps.set(name, { ...app, versions: versions.toSorted((a, b) => a.number - b.number) });

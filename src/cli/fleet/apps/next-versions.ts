@@ -1,8 +1,45 @@
-// Where an application cannot stay on its root, it follows an activation only with a version that pins the new one.
-import { finding, PersonMustAct } from '../finding.js';
-import { appFolder, readApps, type Version } from '../folder/apps.js';
+// An application follows a new root with a version that pins it. Where nothing can stay, the activation needs that version.
+import { parseAppCompose } from '../../../guest-agent/app-compose.js';
+import type { AppEntry } from '../../shared/fleet-file/entries.js';
+import { recordsOf } from '../../shared/fleet-folder/records.js';
+import { newestServed } from '../../shared/fleet-folder/roots.js';
+import { bootsOnOldDisk, CANNOT_CONVERT, SEE_DISKS } from '../../shared/project/new-keys.js';
+import { finding, PersonMustAct, stoppedAt } from '../finding.js';
+import { type App, appFolder, readApps, readManifestOf, type Version } from '../folder/apps.js';
 import { readPolicy } from '../policy/change-policy.js';
+import { policyOf } from '../policy/store-contents.js';
 import type { Run } from '../run.js';
+
+/** The newest root that the application's machines may have booted under; undefined if it has never had a version. */
+async function rootInUse({ fleet }: Run, { id: statedId }: AppEntry, app: App): Promise<number | undefined> {
+  const epochs = app.versions.flatMap(({ wasAllowed, rootEpoch }) => (wasAllowed ? [rootEpoch] : []));
+  if (epochs.length > 0) return Math.max(...epochs);
+  if (statedId === null) return undefined;
+  const policy = await policyOf(fleet);
+  if (policy === null) return newestServed(fleet);
+  const entry = policy.apps?.get(app.id);
+  return typeof entry === 'object' ? (entry.rootEpoch ?? newestServed(fleet)) : undefined;
+}
+
+/** @throws Stopped if this version would move a workload to a new root, under which its disks do not open */
+export async function demandBootUnderNewRoot(run: Run, entry: AppEntry, app: App, version: Version): Promise<void> {
+  const { fleet, newKeys, say } = run;
+  const from = await rootInUse(run, entry, app);
+  if (from === undefined || from >= version.rootEpoch) return;
+  // Leaving a leaked root is no planned rotation.
+  const { firstSafeEpoch, leak } = recordsOf(fleet);
+  if (from < Math.max(firstSafeEpoch, leak?.rootEpoch ?? 0)) return;
+  const moves = `${entry.name}@${version.number} pins root epoch ${version.rootEpoch}`;
+  const file = readManifestOf(fleet, entry.name, version.number);
+  if (newKeys?.freshDisk === true || (file !== null && bootsOnOldDisk(parseAppCompose(file))))
+    return say(
+      `Note: ${moves}. Once it is allowed, a machine of ${entry.name} boots only with that version, and with secrets that are sealed again.`,
+    );
+  throw stoppedAt('APPLICATIONS_STRANDED', app.id, [
+    `${moves}, and ${CANNOT_CONVERT}. It was not allowed.`,
+    `Add --fresh-disk if its owner will copy the data out and deploy on fresh disks. ${SEE_DISKS}.`,
+  ]);
+}
 
 /** @throws PersonMustAct while a named application has a version now, and would have none for this root epoch */
 export async function demandNextVersions(run: Run, epoch: number): Promise<void> {

@@ -5,6 +5,7 @@ import { mkdir, mkdtemp, rename, rm } from 'node:fs/promises';
 import { dirname, join } from 'node:path';
 import { z } from 'zod';
 import { PLATFORMS } from '../../../attestation/tee-variant.js';
+import { type AppCompose, parseAppCompose } from '../../../guest-agent/app-compose.js';
 import { hexText } from '../../../lib/config/values.js';
 import { decodeExactText } from '../../../lib/encoding/text.js';
 import { packageFolder } from '../../../lib/files/build-version.js';
@@ -66,6 +67,15 @@ export function readApps(fleet: Folder): ReadonlyMap<string, App> {
 export function readManifestOf(fleet: Folder, name: string, number: number): Uint8Array | null {
   const path = join(versionFolder(fleet, name, number), APP_COMPOSE);
   return existsSync(path) ? Buffer.from(readKept(path, decodeExactText)) : null;
+}
+
+/** The app-compose.json files that the folder has of the application with this id. */
+export function composeFilesOfApp(fleet: Folder, appId: string): AppCompose[] {
+  return [...readApps(fleet)]
+    .flatMap(([name, { id, versions }]) =>
+      id === appId ? versions.map((one) => readManifestOf(fleet, name, one.number)) : [],
+    )
+    .flatMap((bytes) => (bytes === null ? [] : [parseAppCompose(bytes)]));
 }
 
 /** The OS images that the dstack-app.toml beside this Compose file names. */

@@ -1,7 +1,6 @@
 // The steps after the leak of one application's keys. They block every version so far, and move the application to an
 // app epoch whose keys nobody has got. The operator names that epoch with --to, so an interrupted run can be repeated.
 import { isDeepStrictEqual } from 'node:util';
-import { messageChain } from '../../../lib/errors/base.js';
 import { CommandError } from '../../../lib/errors/command-error.js';
 import { LOSE_MUTUAL_TLS } from '../../delayed-effects.js';
 import { markLeaked } from '../../policy/changes.js';
@@ -16,7 +15,6 @@ import {
   isPossibleAppEpoch,
   lookAtApp,
   refusalWithNextCommand,
-  strandingRisksOf,
 } from '../rotation/app-state.js';
 import { ensureBackup } from '../backup/backup.js';
 import { everyReplica, whatWasNotChecked } from '../state/demand.js';
@@ -78,7 +76,7 @@ export async function rotateLeakedApp(
     ...repetitionWarning(app, past, to),
     backupAdvice,
     ...whatWasNotChecked(picture),
-    ...(await remainingSteps(app, past)),
+    ...remainingSteps(app, past),
   ];
 }
 
@@ -254,12 +252,8 @@ function repetitionWarning(
     : [];
 }
 
-/**
- * The closing sentences on what the operator must still do, and on what may not be blocked. The rotation is done by
- * now, so a failed check for guests that may not boot gives only a warning.
- */
-async function remainingSteps(app: App, past: Past): Promise<string[]> {
-  const bootRisks = await strandingRisksOf(app).catch((error: unknown) => [messageChain(error)]);
+/** The closing sentences on what the operator must still do, and on what may not be blocked. */
+function remainingSteps(app: App, past: Past): string[] {
   return [
     `Running instances keep the leaked keys. ${LOSE_MUTUAL_TLS}`,
     "Copy the application's data out while it runs. Allow a new version, replace and seal its secrets, and deploy it on a fresh disk.",
@@ -269,6 +263,5 @@ async function remainingSteps(app: App, past: Past): Promise<string[]> {
       (name) =>
         `This command did not get the whole audit log of ${name}, so a version that only ${name} has served might not be blocked. Follow the warning about ${name} before you allow a new version.`,
     ),
-    ...bootRisks.map((text) => `Warning: ${text}.`),
   ];
 }

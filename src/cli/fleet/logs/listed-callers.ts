@@ -1,6 +1,5 @@
 // If the saved copy of an audit log has a gap, callers.json beside it keeps the callers that the replica itself lists.
-// The replica does not sign that list. The list can therefore block a version or cause a warning, but it never fills
-// the gap.
+// The replica does not sign that list. The list can therefore block a version, but it never fills the gap.
 import { Admin } from '../../../../gen/dstack/kms/v1/admin_pb.js';
 import { factSchema, LogFacts } from '../../../kms/audit/log-facts.js';
 import type { AdminCall } from '../../shared/admin/admin-client.js';

@@ -2,7 +2,6 @@
 import { PLATFORM_NAMES, platformOf, type TeeVariant } from '../../../attestation/tee-variant.js';
 import { contractFunction, type Hex } from '../../../kms/policy/chain/abi.js';
 import { APP } from '../../../kms/policy/chain/functions.js';
-import { NO_HISTORY } from '../../../kms/rotation/key-history.js';
 import { accountOf } from '../../chain/accounts.js';
 import { addEntries } from '../../chain/add-entries.js';
 import { listAllowed } from '../../chain/allowed-entries.js';
@@ -80,7 +79,7 @@ export async function planVersion(
     );
     plan.add('owner', appId, 'setAllowAnyTeeVariant(bool)', false);
   }
-  await registerApp(plan, rows, { appId, composeHash: [hash] }, async () => NO_HISTORY, 'register');
+  await registerApp(plan, rows, { appId, composeHash: [hash] }, 'register');
 }
 
 export async function planRemoval(

@@ -1,15 +1,18 @@
 // The checks of a contract and its timelock before a change is offered to the signers.
 import { argumentsOf, REGISTER_ROOT } from '../../chain/known-calls.js';
+import { KEEP_ROOT, strandedByRoot } from '../../chain/new-keys.js';
 import type { Plan } from '../../chain/plan.js';
 import { kmsRows } from '../../chain/rows.js';
 import { idOf } from '../../chain/timelock.js';
-import { finding, Stopped } from '../finding.js';
+import { strandingRefusal } from '../../shared/project/new-keys.js';
+import { finding, Stopped, stoppedAt } from '../finding.js';
+import { readApps } from '../folder/apps.js';
 import { type ChangeRecord, readChanges, removeChangeFiles } from '../folder/changes.js';
 import { refused, type Run } from '../run.js';
 import { otherApplications } from './chain-apps.js';
 import { allowedKmss } from './chain-calls.js';
-import { proposalOf } from './chain-fates.js';
-import { type Change, hasDecision } from './change.js';
+import { isOpen, proposalOf } from './chain-fates.js';
+import { activates, type Change, hasDecision } from './change.js';
 import { demandKmssKnown } from './known-kmss.js';
 
 export interface Proposing {
@@ -30,7 +33,10 @@ export async function demandSafeActivation(proposing: Proposing): Promise<void> 
   const allowed = kmss.map(({ measurement }) => measurement);
   for (const edit of change.edits) if (edit.kind === 'activate-root') demandKmssKnown(run.fleet, edit, allowed);
   // Anybody can register an application, so one that appears during the delay stops nothing.
-  if (!recordsAbout(proposing).some(({ fate }) => fate === 'scheduled')) await demandAppsKnown(proposing);
+  if (!recordsAbout(proposing).some(({ fate }) => fate === 'scheduled')) {
+    await demandAppsKnown(proposing);
+    await demandNobodyStranded(proposing);
+  }
   await demandCompleteSearch(
     proposing,
     'nothing is activated, since the contracts may allow entries, or their timelock may hold operations, that were not seen:',
@@ -48,6 +54,18 @@ async function demandAppsKnown({ run, plan, change }: Proposing): Promise<void> 
     ]),
   );
   if (findings.length > 0) throw new Stopped('REFUSED', findings, 'nothing was activated:');
+}
+
+/** For a planned activation. The owners of named applications have chosen in `dstack fleet allow`, or with --without. */
+async function demandNobodyStranded(proposing: Proposing): Promise<void> {
+  const { run, plan, change } = proposing;
+  const edit = change.edits.find((one) => one.kind === 'activate-root');
+  if (edit === undefined || change.code !== 'ACTIVATE_ROOT') return;
+  // An open change has passed this check, and `dstack fleet apply` continues it without the options.
+  if (recordsAbout(proposing).some((record) => isOpen(record) && activates(record.edits))) return;
+  const named = [...readApps(run.fleet).values()].map(({ id }) => id);
+  const stranded = await strandedByRoot(plan, await kmsRows(plan), edit.root.caPubkey, run.newKeys ?? {}, named);
+  if (stranded.length > 0) throw stoppedAt('APPLICATIONS_STRANDED', '', strandingRefusal(stranded, KEEP_ROOT));
 }
 
 /** An operation keeps the delay under which it was scheduled, so none may be left when the delay rises. */

@@ -9,6 +9,7 @@ import { publishedRoots } from '../../chain/roots.js';
 import { appRows, isListed, kmsRows, type Rows } from '../../chain/rows.js';
 import type { FleetFile } from '../../shared/fleet-file/fleet-file.js';
 import { rootFile } from '../../shared/fleet-folder/paths.js';
+import { SEE_DISKS } from '../../shared/project/new-keys.js';
 import { shellWord } from '../../shell-word.js';
 import { finding } from '../finding.js';
 import { readMachines } from '../folder/machines.js';
@@ -120,6 +121,7 @@ async function questionsAbout(plan: Plan, fleet: FleetFile, edit: Edit): Promise
     return [
       `Waiting for you: ${inWords([edit])}, with the versions that you choose for the new keys. Send the transactions that this command prints:`,
       `  dstack chain register --app-id ${edit.appId} --app-epoch ${edit.epoch} --activate --compose-hash <each version that is to get the new keys> <--any-device, or each --device> --config ${shellWord(fleet.path)}`,
+      `That command stops for machines that would not boot under the new keys. ${SEE_DISKS}.`,
       'Behind a timelock, repeat it after the delay until it says that nothing is left to send.',
     ];
   return [];

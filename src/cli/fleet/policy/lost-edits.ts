@@ -83,9 +83,10 @@ function* lostRoots(picture: Picture, { path, parts: { general } }: Store): Iter
   // The activation follows these, so that this edit stays in the list until they have been run.
   const isLeaked = general.currentRootEpoch < firstSafeEpoch;
   if (isLeaked) commands.push(edit('move --all'));
-  commands.push(edit(`activate-root --root-epoch ${served}`));
+  // That root is served already, so no disk gets another key, and the check of disks is skipped.
+  commands.push(edit(`activate-root --root-epoch ${served} --fresh-disk`));
   yield {
-    fault: `has root epoch ${general.currentRootEpoch} as the current one, but root epoch ${served} is served`,
+    fault: `has root epoch ${general.currentRootEpoch} as the current one, but root epoch ${served} is served. Activating it again changes no disk`,
     commands,
   };
   if (served > firstSafeEpoch)

@@ -3,10 +3,7 @@ import { Admin } from '../../../../gen/dstack/kms/v1/admin_pb.js';
 import { KMS } from '../../../../gen/dstack/kms/v1/kms_pb.js';
 import { openPinnedKms } from '../../../client/pinned-kms.js';
 import { leakedEpochIn } from '../../../kms/epochs/app-leak.js';
-import { allowsImage } from '../../../kms/policy/file/file-denial-reasons.js';
-import { appEpochFindings, bootFlowOf, type Caller, historyOf, mayStrand } from '../../../kms/rotation/key-history.js';
 import { noteAppEpochs } from '../state/app-epochs.js';
-import { gatherApplications } from '../state/applications.js';
 import { demandWorkingFleet } from '../state/demand.js';
 import { finding, Stopped } from '../finding.js';
 import { trustedRoots } from '../../shared/fleet-folder/roots.js';
@@ -108,31 +105,4 @@ export async function confirmAppEpoch(app: App, to: number): Promise<Picture> {
   // With a policy file, the check above has recorded the app epochs. Without one, that is done here.
   if (run.fleet.policy === null) await noteAppEpochs(run.fleet, [[appId, { appEpoch: to }]]);
   return picture;
-}
-
-/**
- * Returns a sentence for each reason why a guest of this application may not boot under a new app epoch. The audit logs
- * show which boot flow each guest has used, and only the new boot flow is known to survive new keys.
- */
-export async function strandingRisksOf({ run, appId, replicas }: App): Promise<readonly string[]> {
-  const policy = await policyOf(run.fleet);
-  const { history, unlisted: stillReadingLog } = await gatherApplications(run.fleet, replicas, policy?.apps ?? null);
-  if (stillReadingLog.length > 0)
-    return [
-      `it is not known yet which boot flows ${appId} has used to get keys from ${stillReadingLog.join(', ')}. A replica reads a long audit log once after an upgrade, so try again later`,
-    ];
-  const callers = history.callers.filter((caller) => caller.appId === appId);
-  const problemsOf = (someCallers: readonly Caller[]) =>
-    appEpochFindings(historyOf(history.extent, someCallers), appId).problems;
-  const general = policy?.general;
-  const entry = policy?.apps?.get(appId);
-  const hasUsedNewBootFlow = callers.some((caller) => bootFlowOf(caller) === 'new');
-  if (!general || typeof entry !== 'object' || !hasUsedNewBootFlow) return problemsOf(callers);
-  // The application has moved to the new boot flow, but no record says whether its older guests are gone. Those whose
-  // OS image the policy refuses are left out, since they cannot boot anyway.
-  const remaining = callers.filter((caller) => !mayStrand(caller) || allowsImage(caller, general, entry));
-  return problemsOf(remaining).map(
-    (problem) =>
-      `${problem}. If those guests are gone, remove their image from the policy, unless other guests or a KMS still boot it`,
-  );
 }

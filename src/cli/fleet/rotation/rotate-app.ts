@@ -1,5 +1,15 @@
 // The planned rotation of one application, which moves it to a higher app epoch.
+import { versionsWithDisk } from '../../policy/new-keys.js';
 import { pastOfApp, readPast } from '../../policy/past.js';
+import {
+  composeFilesOf,
+  KEEP_APP_EPOCH,
+  stepsAfter,
+  strandedVersions,
+  strandingRefusal,
+} from '../../shared/project/new-keys.js';
+import { composeFilesOfApp } from '../folder/apps.js';
+import { policyOf } from '../policy/store-contents.js';
 import { knownAppEpochs } from '../state/app-epochs.js';
 import {
   type App,
@@ -9,7 +19,6 @@ import {
   isPossibleAppEpoch,
   lookAtApp,
   refusalWithNextCommand,
-  strandingRisksOf,
 } from './app-state.js';
 import { ensureBackup } from '../backup/backup.js';
 import { demandWorkingFleet, everyReplica, whatWasNotChecked } from '../state/demand.js';
@@ -17,9 +26,6 @@ import { stoppedAt } from '../finding.js';
 import { changePolicy } from '../policy/change-policy.js';
 import { EARLIER_KEYS } from './rotation-advice.js';
 import type { Run } from '../run.js';
-
-const SEAL_AGAIN =
-  'This application has a leak record, so seal its secrets again before its guests restart, or they do not boot.';
 
 /** `dstack fleet rotate --app`. The operator names the epoch, so that a repetition raises nothing twice. */
 export async function rotateApp(run: Run, appId: string, wantedEpoch: number | undefined): Promise<readonly string[]> {
@@ -36,7 +42,7 @@ export async function rotateApp(run: Run, appId: string, wantedEpoch: number | u
     backupAdvice,
     ...whatWasNotChecked(picture),
     `The application's guests get the keys of app epoch ${to} when they boot.`,
-    ...(app.before.some(({ lastLeaked }) => lastLeaked >= 0) ? [SEAL_AGAIN] : []),
+    ...stepsAfter(run.newKeys ?? {}),
   ];
 }
 
@@ -54,20 +60,20 @@ async function demandTargetEpoch(app: App, wanted: number | undefined): Promise<
 }
 
 /**
- * Checks that the fleet works, and that the audit logs show no risk that a guest of the application fails to boot under
- * a new app epoch.
+ * Checks that the fleet works, and that the application's machines will boot. For a contract, `dstack chain register`
+ * checks the machines, since it makes the change.
  * @throws Stopped
  */
-async function demandSafeToRaise(app: App): Promise<void> {
+async function demandSafeToRaise({ run, appId }: App): Promise<void> {
   // This comes before the edit, since a copy of the policy that lacks a revocation would give the new keys to the
   // revoked version.
-  await demandWorkingFleet(app.run);
-  const bootRisks = await strandingRisksOf(app);
-  const text = [
-    ...bootRisks,
-    'To go on all the same, set the app epoch in the policy yourself, as "One application" in docs/reference/rotation-by-hand.md shows. Then repeat this command.',
-  ];
-  if (bootRisks.length > 0) throw stoppedAt('APPLICATIONS_STRANDED', app.appId, text);
+  await demandWorkingFleet(run);
+  const { fleet, newKeys = {} } = run;
+  const policy = await policyOf(fleet);
+  if (policy === null) return;
+  const files = [...composeFilesOfApp(fleet, appId), ...composeFilesOf(newKeys)];
+  const stranded = strandedVersions({ appId, versions: versionsWithDisk(policy, appId), root: null }, files, newKeys);
+  if (stranded.length > 0) throw stoppedAt('APPLICATIONS_STRANDED', appId, strandingRefusal(stranded, KEEP_APP_EPOCH));
 }
 
 function raiseAppEpoch(app: App, to: number): Promise<void> {

@@ -15,7 +15,7 @@ const NO_STAYS =
 
 /** Said before a planned rotation of the root or of an application. */
 export const EARLIER_KEYS =
-  'Note: once an application has new keys, a guest of upstream dstack 0.6.4 or later gets no earlier ones, since it sends no proof. It then fails to boot with secrets of an earlier epoch, and its application cannot read earlier data. Seal its secrets again before it restarts, and set insecureKeysWithoutProof in its policy entry while its data is encrypted again. A contract has no such entry: see "Guests of upstream dstack" in docs/guides/rotating-keys.md.';
+  'Note: upstream\'s agent gets no earlier keys, since it sends no proof. If an application must read its earlier data through that agent, see "Guests of upstream dstack" in docs/guides/rotating-keys.md.';
 
 /** A root that is registered, held by every replica and backed up, and is not active yet. */
 export interface PreparedRoot {
@@ -45,7 +45,7 @@ export function reportStranded(
   const { epoch, picture, stranded, backupAdvice, tokenKeys } = prepared;
   // The command makes its checks of token keys and unknown KMSs only when it activates the root itself.
   const unknownKmss = unknownMeasurements(picture).filter((one) => !picture.otherKmss.includes(one));
-  const command = `The command that activates it in the policy is \`dstack policy activate-root --root-epoch ${epoch} ${policyOptions(fleet)}\`.`;
+  const command = `The command that activates it in the policy is \`dstack policy activate-root --root-epoch ${epoch} ${policyOptions(fleet)}\`. It stops for machines that would not boot, unless you add --fresh-disk.`;
   const override = [
     backupAdvice,
     ...publishingAdvice(tokenKeys),

@@ -4,10 +4,10 @@ import { Admin, type ListApplicationsResponse } from '../../../../gen/dstack/kms
 import { keyHistory } from '../../../kms/audit/log-history.js';
 import type { PolicyParts } from '../../../kms/policy/file/policy-format.js';
 import type { Applications } from '../../../kms/rotation/application-report.js';
-import { type Caller, historyOf, type KeyHistory, mayStrand } from '../../../kms/rotation/key-history.js';
+import { type Caller, historyOf, type KeyHistory } from '../../../kms/rotation/key-history.js';
 import { CommandError } from '../../../lib/errors/command-error.js';
 import type { FleetFile } from '../../shared/fleet-file/fleet-file.js';
-import { listedCallers, logFolders } from '../folder/logs.js';
+import { logFolders } from '../folder/logs.js';
 import { type Machine, readMachines } from '../folder/machines.js';
 import { logFolder } from '../../shared/fleet-folder/paths.js';
 import { SLOW_CALL_MS } from './main-port.js';
@@ -41,7 +41,7 @@ export async function gatherApplications(
 ): Promise<FleetApplications> {
   const historyByFolder = new Map<string, KeyHistory>();
   for (const folder of logFolders(fleet)) historyByFolder.set(folder, await keyHistory(folder));
-  const savedCallers = callersIn(historyByFolder);
+  const savedCallers = [...historyByFolder.values()].flatMap(({ callers }) => callers);
   const answers = await askForCallers(replicas.filter(answersOnAdminPort), savedCallers);
   const lists = answers.flatMap(({ list }) => list ?? []);
   const unread = [
@@ -55,16 +55,6 @@ export async function gatherApplications(
   const history = historyOf(unread.length === 0 ? 'whole' : extentIfIncomplete, callers);
   const joined = lists.length === answers.length ? joinLists(lists, history, entries) : null;
   return { history, unread, unlisted, joined };
-}
-
-/**
- * The callers in the saved logs. From the unsigned lists in callers.json beside those logs, it adds only the guests
- * that may not boot under a new epoch. An unsigned list may thus add a warning, but cannot remove one.
- */
-function callersIn(saved: ReadonlyMap<string, KeyHistory>): Caller[] {
-  const logged = [...saved.values()].flatMap(({ callers }) => callers);
-  const listed = [...saved.keys()].flatMap(listedCallers).filter(mayStrand);
-  return [...logged, ...listed.map((caller) => ({ ...caller, time: BigInt(caller.time) }))];
 }
 
 /**

@@ -80,7 +80,8 @@ it('revokes all versions, also one that was allowed by hand, and brings back onl
 
 it('allows a version that pins a pending root with the activation of that root', async () => {
   expect(await operator.run('rotate', 4)).toContain('dstack fleet allow web');
-  expect(await operator.run('allow web', 4)).toContain('the activation of root epoch 1 allows web@3');
+  expect(await operator.run('allow web', 1)).toContain('web@3 pins root epoch 1, and cannot open its old disk');
+  expect(await operator.run('allow web --fresh-disk', 4)).toContain('the activation of root epoch 1 allows web@3');
   expect(await workloads.key('web@3', 'a')).toMatch(/compose hash/i);
   expect(await operator.run('rotate --activate')).toContain('Deploy web@3');
   expect(await workloads.expectKey('web@3', 'b')).not.toBe(firstKey);

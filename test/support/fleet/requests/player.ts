@@ -70,10 +70,10 @@ export class Player {
       this.#model.trace.push(`sign ${change}: ${await this.#world.importFile(change).then(() => 'sent', String)}`);
   }
 
-  async #allow(image: number): Promise<void> {
+  async #allow(image: number, command = 'allow web'): Promise<void> {
     const { workloads, operator } = this.#world;
     workloads.release('web', (image % 9) + 1);
-    const { status, text } = await this.#request('allow web');
+    const { status, text } = await this.#request(command);
     if (status === 1) return void expect(text).toContain('is being revoked');
     expect([0, 4], text).toContain(status);
     const cwd = join(operator.practice.directory, 'apps/web');
@@ -154,8 +154,8 @@ export class Player {
 
   async #rotate(): Promise<void> {
     await this.#pursue('rotate', /rotate --activate/);
-    await this.#allow(++this.#image);
-    await this.#pursue('rotate --activate');
+    await this.#allow(++this.#image, 'allow web --fresh-disk');
+    await this.#pursue('rotate --activate --fresh-disk');
     this.#model.epoch++;
   }
 

@@ -103,12 +103,11 @@ const POLICY_EDITS: Readonly<Record<string, Remedy>> = {
     if (site.rootFiles[epoch] === undefined) return;
     await site.editPolicy(registration(site, epoch, site.policies.inForce.kms?.mrAggregated ?? []));
   },
-  ACTIVATE_ROOT: ({ site }) => isPending(site) && site.editPolicy(`activate-root --root-epoch ${registered(site) - 1}`),
-  /** With a subject, it is about a new app epoch, which that application is known to survive. */
-  APPLICATIONS_STRANDED: ({ site, words }, { subject }) =>
-    subject === '' ? letStay(site) : site.editPolicy(`app-epoch ${appAndNumber(words)}`),
+  ACTIVATE_ROOT: ({ site }) =>
+    isPending(site) && site.editPolicy(`activate-root --root-epoch ${registered(site) - 1} --fresh-disk`),
+  APPLICATIONS_STRANDED: ({ site }) => letStay(site),
   APPLICATIONS_UNKNOWN: ({ site }) => letStay(site),
-  APPLICATIONS_ON_LEAKED_ROOT: ({ site }) => site.editPolicy('move --all'),
+  APPLICATIONS_ON_LEAKED_ROOT: ({ site }) => site.editPolicy('move --all --fresh-disk'),
 };
 
 /** The maker of a root may be lost and revoked before the operator gets to this step. */
@@ -148,10 +147,6 @@ const registered = ({ policies }: Site): number => policies.inForce.rootEpochs?.
 const isPending = (site: Site): boolean => registered(site) - 1 > (site.policies.inForce.currentRootEpoch ?? 0);
 const isAllowed = ({ policies }: Site, measurement: string): boolean =>
   policies.inForce.kms?.mrAggregated?.includes(measurement) === true;
-
-function appAndNumber(words: readonly string[]): string {
-  return `--app-id ${words[words.indexOf('--app') + 1]} --to ${words[words.indexOf('--to') + 1]}`;
-}
 
 /** The steps of docs/guides/disaster-recovery.md. A refusal leaves the machine as it was. */
 async function restore(site: Site, name: string): Promise<void> {

@@ -127,7 +127,7 @@ const INCIDENTS = {
   },
   /** Makes only half of the edit that a leak needs. */
   async raiseWithoutMark({ site, oracle }: World) {
-    await site.editPolicy(`app-epoch --app-id ${PINNED} --to ${oracle.truth.appEpoch + 1}`);
+    await site.editPolicy(`app-epoch --app-id ${PINNED} --to ${oracle.truth.appEpoch + 1} --fresh-disk`);
     await delay(PUBLIC_ANSWER_MS);
   },
   /** Takes the folder back to the time before the adoption. */
@@ -189,12 +189,13 @@ const TASKS = {
   activateRoot: (world: World) => pursue(world, 'rotate --activate'),
   /** Ends all stays. The application without a pin encrypts its data again. */
   async moveApplications({ site, oracle }: World) {
-    await site.editPolicy('move --all');
+    await site.editPolicy('move --all --fresh-disk');
     // A replica shows the old root for some seconds more.
     await delay(3_000);
     await oracle.storeData();
   },
-  rotateApp: (world: World) => pursue(world, `rotate --app ${PINNED} --to ${world.oracle.truth.appEpoch + 1}`),
+  rotateApp: (world: World) =>
+    pursue(world, `rotate --app ${PINNED} --to ${world.oracle.truth.appEpoch + 1} --fresh-disk`),
   /** With `same number`, the operator copies the command of the last time. */
   async leakApp(world: World, number: 'next number' | 'same number') {
     const { oracle } = world;

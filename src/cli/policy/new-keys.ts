@@ -1,0 +1,58 @@
+// Stops a planned edit of the policy after which machines would no longer boot.
+import type { PolicyParts } from '../../kms/policy/file/policy-format.js';
+import { CommandError } from '../../lib/errors/command-error.js';
+import type { CommandResult } from '../command-result.js';
+import {
+  composeFilesOf,
+  KEEP_APP_EPOCH,
+  type KeyChange,
+  strandedVersions,
+  strandingRefusal,
+} from '../shared/project/new-keys.js';
+import { firstSafeEpochOf } from './command.js';
+import type { PolicyDocument } from './document.js';
+import type { PolicyOptions } from './options.js';
+import { edit } from './run-edit.js';
+
+/** Makes an edit unless it strands a machine. @param keep how the applications keep their keys */
+export function editKeys(
+  options: PolicyOptions,
+  change: (policy: PolicyDocument) => string[],
+  keep = KEEP_APP_EPOCH,
+): Promise<CommandResult> {
+  const files = composeFilesOf(options);
+  return edit(options, (policy) => {
+    const before = policy.review().parts;
+    const notes = change(policy);
+    const changes = [...keyChanges(before, policy.review().parts, options)];
+    const stranded = changes.flatMap((one) => strandedVersions(one, files, options));
+    if (stranded.length > 0) throw new CommandError('REFUSED', strandingRefusal(stranded, keep).join('\n'));
+    return notes;
+  });
+}
+
+/** Leaving a leaked root is no planned rotation, so it is not among these. */
+function* keyChanges(before: PolicyParts, after: PolicyParts, options: PolicyOptions): Iterable<KeyChange> {
+  if (before.general === null || after.general === null) return;
+  const { rootEpochs, currentRootEpoch: current } = after.general;
+  const wasCurrent = before.general.currentRootEpoch;
+  for (const [appId, entry] of after.apps ?? []) {
+    const earlier = before.apps?.get(appId);
+    if (typeof entry !== 'object' || typeof earlier !== 'object') continue;
+    const versions = versionsWithDisk(after, appId);
+    if (entry.currentAppEpoch > earlier.currentAppEpoch) yield { appId, versions, root: null };
+    const from = Math.min(earlier.rootEpoch ?? wasCurrent, wasCurrent);
+    // `dstack fleet rotate --activate` takes an ended stay for the owner's choice of the root that is registered.
+    const followsNext = earlier.rootEpoch === current && entry.rootEpoch === undefined;
+    const to = followsNext ? rootEpochs.length - 1 : Math.min(entry.rootEpoch ?? current, current);
+    if (to > from && from >= firstSafeEpochOf(options))
+      yield { appId, versions, root: { pin: rootEpochs[to]?.caPubkey ?? '', isActive: to <= wasCurrent } };
+  }
+}
+
+/** The allowed versions of an application, without its enclaves. Only an enclave's hash is an OS image too. */
+export function versionsWithDisk({ general, apps }: PolicyParts, appId: string): string[] {
+  const entry = apps?.get(appId);
+  if (typeof entry !== 'object') return [];
+  return entry.composeHashes.filter((hash) => !entry.osImages.includes(hash) && !general?.osImages.includes(hash));
+}
