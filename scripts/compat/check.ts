@@ -62,7 +62,6 @@ const releases = (): Releases => ({ release: buildRelease(commit), today });
 void test(`${last}, its KMS is adopted with its keys`, () => inCopyOf(archiveOf(last), () => tryAdoption(releases())));
 void test(`${last}, its replica beside today's`, (t) =>
   inCopyOf(archiveOf(last), () => tryMixedReplicas(t, releases())));
-void test(`${last}, its fleet is upgraded by the changelog's steps`, (t) =>
-  inCopyOf(archiveOf(last), () => tryFleetUpgrade(t, releases())));
+void test(`${last}, its fleet is upgraded`, (t) => inCopyOf(archiveOf(last), () => tryFleetUpgrade(t, releases())));
 void test(`${last}, its fleet with a database is taken over`, () =>
   inCopyOf(archiveOf(last), () => tryFleetWithDatabase(releases())));

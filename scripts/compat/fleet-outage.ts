@@ -37,7 +37,7 @@ async function writeAdoptingFolder(release: Checkout): Promise<void> {
   const replicas = [...'cd'].map(
     (letter) => `\n[[replica]]\nname = "kms-${letter}"\nurl = "${urlOf(letter)}"\nadopted = true\n`,
   );
-  writeFileSync('adopting/fleet.toml', `version = 2\nroot_ca = "../outage/kms-ca.pem"\n${replicas.join('')}`);
+  writeFileSync('adopting/fleet.toml', `root_ca = "../outage/kms-ca.pem"\n${replicas.join('')}`);
   await new PracticeFleet('adopting', release).run('apply');
 }
 

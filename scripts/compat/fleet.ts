@@ -163,7 +163,7 @@ async function writeExpiredLog(release: Checkout): Promise<void> {
   rmSync('aged', { recursive: true });
 }
 
-async function withClockMoved(offsetMs: number, work: () => Promise<void>): Promise<void> {
+export async function withClockMoved(offsetMs: number, work: () => Promise<void>): Promise<void> {
   const clock = `const Real = Date, now = () => Real.now() + ${offsetMs};
     globalThis.Date = class extends Real { constructor(...a) { super(...(a.length ? a : [now()])) } static now = now }`;
   const before = process.env['NODE_OPTIONS'] ?? '';

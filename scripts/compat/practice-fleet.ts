@@ -26,7 +26,7 @@ export const replicaTable = (letter: string): string =>
 export const APPS = { staying: 'a1'.repeat(20), marked: 'b2'.repeat(20) } as const;
 export const hashOf = (client: string): string => createHash('sha256').update(client).digest('hex');
 
-async function until(what: string, attempt: () => Promise<unknown>): Promise<void> {
+export async function until(what: string, attempt: () => Promise<unknown>): Promise<void> {
   for (const deadline = performance.now() + WAIT_MS; ; await delay(250))
     try {
       return void (await attempt());

@@ -1,10 +1,20 @@
+// The operator's folder of the cloud guide of dstack-node 0.7.
 import assert from 'node:assert/strict';
 import { globSync, readFileSync } from 'node:fs';
 import { type Checkout, curl, readJson } from './checkout.ts';
 import { withCloudChain } from './cloud-chain.ts';
 import type { Observer } from './fleet.ts';
 import { withDev, withKms } from './services.ts';
-import { BESIDE_CLOUD, CLOUD, CLOUD_HOLDERS, CLOUD_PROJECT, OPEN_ROUND } from './write-cloud-folder.ts';
+
+const CLOUD = 'cloud';
+/** What the recording adds: the machine's disk, the holders' keys, and the order in which the Safe took its files. */
+const BESIDE_CLOUD = 'beside-cloud';
+const CLOUD_HOLDERS = ['security', 'operations', 'escrow'];
+const CLOUD_PROJECT = '123456789012';
+const DELAY_SECONDS = 48 * 3600;
+/** The recording left this round after its first half. */
+const OPEN_ROUND = (appId: string): string =>
+  `--app-id ${appId} --compose-hash ${'e5'.repeat(32)} --safe ${CLOUD}/changes/web-2.json`;
 
 const textOf = (name: string): string => readFileSync(`${CLOUD}/${name}`, 'utf8').trim();
 
@@ -38,7 +48,7 @@ async function readEvidence(observer: Observer): Promise<void> {
 
 /** The Safe's files rebuild the chain, and the round that was left open goes on under its name. */
 function readChanges(checkout: Checkout, observer: Observer): Promise<void> {
-  return withCloudChain(checkout, async (chain) => {
+  return withCloudChain(checkout, { first: DELAY_SECONDS, later: DELAY_SECONDS }, async (chain) => {
     for (const file of globSync(`${BESIDE_CLOUD}/imported/*`).toSorted()) {
       observer.value(file, String((await checkout.call('readBatch', readFileSync(file))).calls.map(dataOf)));
       await chain.importFile(file);

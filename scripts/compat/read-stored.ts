@@ -4,14 +4,17 @@ import { existsSync, globSync, mkdtempSync, readFileSync, rmSync, writeFileSync 
 import { tmpdir } from 'node:os';
 import { join, resolve } from 'node:path';
 import { type Checkout, curl, readJson, type Untyped } from './checkout.ts';
+import { readContractFleet, UNDER_CONTRACT } from './contract-fleet.ts';
 import { typesIn, valuesIn } from './facts.ts';
 import { type Observer, readFleet } from './fleet.ts';
 import { readGcpFiles } from './gcp-files.ts';
+import { ON_GOOGLE, readGcpFleet } from './gcp-fleet.ts';
 import { readLogCompanions } from './log-companions.ts';
 import { readOperatorFiles } from './operator-files.ts';
 import { readPeerRecords } from './peer-records.ts';
 import { readPolicyDatabase } from './policy-database.ts';
 import { readPolicyRevisions } from './policy-revisions.ts';
+import { POLICY_SETUP, readPolicySetup } from './policy-setup.ts';
 import { readOutage } from './fleet-outage.ts';
 import { readCloudFolder } from './read-cloud-folder.ts';
 import { readFleetFolders } from './read-fleet-folders.ts';
@@ -65,6 +68,9 @@ export async function readStored(checkout: Checkout, archive: string): Promise<O
     ['unsent', () => readUnsentLeak(checkout, observer)],
     ['outage', () => readOutage(checkout, observer)],
     ['cloud', () => readCloudFolder(checkout, observer)],
+    [POLICY_SETUP, () => readPolicySetup(observer)],
+    [UNDER_CONTRACT, () => readContractFleet(checkout, observer)],
+    [ON_GOOGLE, () => readGcpFleet(checkout, observer)],
   ];
   const failures: string[] = [];
   await inCopyOf(archive, async () => {
@@ -100,6 +106,10 @@ class Reader {
     // Releases before 0.4.0 stored none of these.
     for (const file of globSync('appkeys-{sev-snp,tpm,epochs-unknown,declared}.json'))
       this.#read(file, await this.#checkout.call('parseAppKeys', readFileSync(file, 'utf8')));
+    for (const proofKeyFile of globSync('proof-key.json')) {
+      const log = await this.#checkout.load('SILENT');
+      this.#read(proofKeyFile, await this.#checkout.call('proofKeyOfThisBoot', { proofKeyFile, log }));
+    }
     for (const file of globSync('expect-more.json'))
       this.#read(file, await this.#checkout.call('parseExpectFile', readFileSync(file)));
   }

@@ -12,17 +12,17 @@ async function newestBackup(checkout: Checkout): Promise<string> {
   return resolve(await checkout.call('lastBackup', await checkout.call('readFleetFile', FLEET_FILE)), '..');
 }
 
-/** `dstack fleet recover` writes into the working directory. */
-async function inNewFolder(folder: string, work: () => Promise<unknown>): Promise<void> {
+/** For commands that write into the working directory. */
+export async function inFolder(folder: string, work: () => Promise<unknown>): Promise<void> {
   const before = process.cwd();
-  mkdirSync(folder);
+  mkdirSync(folder, { recursive: true });
   process.chdir(folder);
   await work().finally(() => process.chdir(before));
 }
 
 export async function writeShare(release: Checkout): Promise<void> {
   const backup = await newestBackup(release);
-  await inNewFolder('holder', () =>
+  await inFolder('holder', () =>
     release.dstack(`fleet recover ${backup} --identity ../replicated/holders/alice.key`, 4),
   );
 }
@@ -31,7 +31,7 @@ export async function writeShare(release: Checkout): Promise<void> {
 export async function recoverWorkstation(checkout: Checkout, observer: Observer): Promise<void> {
   const backup = await newestBackup(checkout);
   const shares = '--share ../holder/alice.share --identity ../replicated/holders/bob.key';
-  await inNewFolder('recovered', () => observer.command('fleet recover', `${backup} ${shares}`));
+  await inFolder('recovered', () => observer.command('fleet recover', `${backup} ${shares}`));
   const files = globSync('**', { cwd: 'recovered' }).filter((path) => statSync(`recovered/${path}`).isFile());
   for (const path of files) {
     const text = readFileSync(`recovered/${path}`, 'utf8');

@@ -1,8 +1,7 @@
 // The folders of `dstack fleet`, which releases store since 0.4.0. The release's own commands make them.
-import { execFileSync } from 'node:child_process';
 import { cpSync, globSync, mkdirSync, readFileSync, rmSync, writeFileSync } from 'node:fs';
-import { join } from 'node:path';
 import { type Checkout, curl, readJson } from './checkout.ts';
+import { POLICY_SETUP } from './policy-setup.ts';
 import { APPS, hashOf, PracticeFleet, replicaTable, urlOf, withFleetPorts } from './practice-fleet.ts';
 import { fetchIdentity } from './services.ts';
 
@@ -34,13 +33,12 @@ export async function writeFleetFolders(release: Checkout): Promise<void> {
     await fleet.run('backup');
   });
   await writeProductionFolder(release);
-  await writeSecondVersion(release);
   // These describe the recording machine.
   for (const name of globSync(['{replicated,leaking}/{env,*.log,clients/*.curl}'])) rmSync(name);
 }
 
 /** The clients have not finished their boot, so they need no session binding after a leak. */
-async function writeClients(release: Checkout, folder: string): Promise<void> {
+export async function writeClients(release: Checkout, folder: string): Promise<void> {
   const { temp_ca_cert: cert, temp_ca_key: key } = JSON.parse(await curl(`-kf ${urlOf('a')}/prpc/GetTempCaCert?json`));
   const seed = Buffer.from(readFileSync(`${folder}/seed`, 'utf8'), 'hex');
   const workspace = { platform: 'tdx', seed, vmConfig: readJson(`${folder}/agent/sys-config.json`).vm_config };
@@ -58,12 +56,11 @@ async function writeProductionFolder(release: Checkout): Promise<void> {
   mkdirSync('production');
   cpSync('replicated/roots/0.json', 'production/roots/0.json');
   cpSync('replicated/roots/0.pem', 'production/policy-ca.pem');
-  cpSync('evidence/images.json', 'production/images.json');
+  cpSync('gcp-image/images.json', 'production/images.json');
   writeFileSync('production/policy.json', '{}\n');
   const guide = release.read('docs/guides/sev-snp.md').split('Minimum firmware\n')[1] ?? '';
   writeFileSync('production/snp-minimum.json', /```json.*\n([^]*?)```/.exec(guide)?.[1] ?? '');
-  const file = `version = 1
-policy = "policy.json"
+  const file = `policy = "policy.json"
 
 [machine]
 image = "registry.example.com/dstack-kms@sha256:${'d1'.repeat(32)}"
@@ -79,38 +76,17 @@ extra_ca = "policy-ca.pem"
 
 [settings.core]
 auth_api.webhook.url = "https://policy.example.com"
+auth_api.webhook.ca = """
+${readFileSync(`${POLICY_SETUP}/pins.pem`, 'utf8')}"""
+gcp_projects = ["123456789012"]
 site_name = "größe $1"
 image.known_measurements = "images.json"
 sev_snp_key_release = true
 attestation.sev_snp_tcb_requirements_file = "snp-minimum.json"
-${replicaTable('g')}${replicaTable('h')}machine = { key_provider = "sev-snp", cpu_type = "EPYC-v4" }
+${replicaTable('g')}${replicaTable('h')}machine = { key_provider = "sev-snp", token_generation = 2, cpu_type = "EPYC-v4" }
 `;
   writeFileSync('production/fleet.toml', file);
   await withFleetPorts(async () => void (await new PracticeFleet('production', release).run('apply', 4)));
-}
-
-/** The same with `version = 2`, a pinned CA, an open gate for GCP, and a machine with a further admin token. */
-async function writeSecondVersion(release: Checkout): Promise<void> {
-  const folder = 'production-2';
-  mkdirSync(folder);
-  for (const name of ['roots/0.json', 'policy-ca.pem', 'snp-minimum.json'])
-    cpSync(`production/${name}`, `${folder}/${name}`);
-  cpSync('gcp-image/images.json', `${folder}/images.json`);
-  writeFileSync(`${folder}/policy.json`, '{}\n');
-  const setup = [join(release.root, 'bin/dstack.mjs'), 'policy', 'setup', 'policy.example.com'];
-  execFileSync(process.execPath, setup, { cwd: folder });
-  const settings = `auth_api.webhook.ca = """
-${readFileSync(`${folder}/pins.pem`, 'utf8')}"""
-gcp_tdx_key_release = true
-gcp_projects = ["123456789012"]
-accept = ["gcp-vtpm"]
-`;
-  const file = readFileSync('production/fleet.toml', 'utf8')
-    .replace('version = 1', 'version = 2')
-    .replace('[settings.core]\n', `$&${settings}`)
-    .replace('cpu_type = ', 'token_generation = 2, $&');
-  writeFileSync(`${folder}/fleet.toml`, file);
-  await withFleetPorts(async () => void (await new PracticeFleet(folder, release).run('apply', 4)));
 }
 
 const EVENTS =

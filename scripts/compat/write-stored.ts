@@ -6,19 +6,21 @@ import { createServer } from 'node:http';
 import type { AddressInfo } from 'node:net';
 import { join } from 'node:path';
 import { type Checkout, curl, readJson, type Untyped } from './checkout.ts';
+import { writeContractFleet } from './contract-fleet.ts';
 import { writeOutage } from './fleet-outage.ts';
 import { writeFleet } from './fleet.ts';
 import { writeGcpFiles } from './gcp-files.ts';
+import { writeGcpFleet } from './gcp-fleet.ts';
 import { writeGrowth } from './log-companions.ts';
 import { writeOperatorFiles } from './operator-files.ts';
 import { writePeerRecords } from './peer-records.ts';
 import { writePolicyDatabase } from './policy-database.ts';
 import { writePolicyRevisions } from './policy-revisions.ts';
+import { writePolicySetup } from './policy-setup.ts';
 import { writeRevocations } from './revocations.ts';
 import { cachedImage, DEV, getKey, ROOTS, withDev, withRotatedKms } from './services.ts';
 import { writeUnsentLeak } from './unsent-leak.ts';
 import { writeShare } from './workstation.ts';
-import { writeCloudFolder } from './write-cloud-folder.ts';
 import { writeFleetFolders } from './write-fleet-folders.ts';
 
 /** Has a release write each of its stored formats into the working directory. All evidence is simulated. */
@@ -50,10 +52,12 @@ export async function writeStored(release: Checkout): Promise<void> {
   await writePeerRecords(release);
   await writeGrowth(release);
   await writeGcpFiles(release);
+  await writePolicySetup(release);
   await writeFleetFolders(release);
   await writeUnsentLeak(release);
   await writeOutage(release);
-  await writeCloudFolder(release);
+  await writeContractFleet(release);
+  await writeGcpFleet(release);
   await writeShare(release);
   await writePolicyRevisions(release);
   await writePolicyDatabase(release);
@@ -154,6 +158,7 @@ async function writeAgentFiles(release: Checkout): Promise<void> {
     ...keys,
     keyProvider: { kind: 'sev-snp', key: 'key' },
   });
+  await release.call('storeProofKey', 'proof-key.json', { ...keys, rootEpoch: 1, appEpoch: 2 });
   const line = await release.load('formatRuntimeLogLine');
   writeFileSync(
     'runtime_events.log',
