@@ -6,6 +6,7 @@ import type { Workspace } from '../../src/cli/dev/workspace.js';
 import { unverifiedAppInfo } from '../../src/attestation/evidence/measurements.js';
 import { OWN_VIEW } from '../../src/kms/self/own-evidence.js';
 import { hex } from '../../src/lib/encoding/hex.js';
+import { cancellingCallers } from './cancellations.js';
 import type { SoakedServices } from './services.js';
 
 const KEY_NAMES = 5_000;
@@ -24,7 +25,8 @@ export interface Caller {
   readonly call: () => Promise<Outcome>;
 }
 
-export async function callersOf(workspace: Workspace, { system, replicas, agents }: SoakedServices): Promise<Caller[]> {
+export async function callersOf(workspace: Workspace, services: SoakedServices): Promise<Caller[]> {
+  const { system, replicas, agents } = services;
   const anonymous = tlsClient(system.kmsUrl, system.kmsCa, null);
   const { temp_ca_cert: cert, temp_ca_key: key } = await post(anonymous, '/prpc/GetTempCaCert?json', {});
   await anonymous.close();
@@ -39,7 +41,9 @@ export async function callersOf(workspace: Workspace, { system, replicas, agents
     const keys = await post(client, '/prpc/GetAppKey?json', { api_version: 1 }).finally(() => client.close());
     return { key: ['of the application', keys['k256_key']], release: hex(instanceId) };
   };
+  const pair = await attestedPair(machineOf(workspace, system), { cert: String(cert), key: String(key) });
   return [
+    ...cancellingCallers(services, pair),
     ...replicas.map(({ url }) => ({ name: 'boot', perSecond: 1, needsPolicy: true, call: () => boot(url) })),
     ...agents.flatMap(({ socket }) => {
       const agent = unixClient(socket);

@@ -21,7 +21,7 @@ export interface SoakedServices {
   readonly system: System;
   readonly replicas: readonly { readonly name: string; readonly url: string; readonly pid: number }[];
   /** Each asks its own replica first. */
-  readonly agents: readonly Server[];
+  readonly agents: readonly (Server & { readonly publicPort: number })[];
   readonly pccs: Pccs;
   /** The policy service either hangs or is killed until `outage` resolves. */
   readonly withoutPolicy: (how: 'hanging' | 'killed', outage: Promise<void>) => Promise<void>;
@@ -60,9 +60,11 @@ export async function startServices(workspace: Workspace, servers: Servers): Pro
   );
   const urls = replicas.map(({ url }) => url);
   const agents = await Promise.all(
-    urls.map(async (_, at) =>
-      servers.agentOf(await agentFiles(workspace, at, [...urls.slice(at), ...urls.slice(0, at)]), installed),
-    ),
+    urls.map(async (_, at) => {
+      const publicPort = await sparePort();
+      const files = agentFiles(workspace, at, [...urls.slice(at), ...urls.slice(0, at)], publicPort);
+      return { ...(await servers.agentOf(files, installed)), publicPort };
+    }),
   );
   const withoutPolicy: SoakedServices['withoutPolicy'] = async (how, outage) => {
     process.kill(policy.pid, how === 'hanging' ? 'SIGSTOP' : 'SIGKILL');
@@ -73,7 +75,7 @@ export async function startServices(workspace: Workspace, servers: Servers): Pro
   return { system, replicas, agents, pccs, withoutPolicy };
 }
 
-async function agentFiles(workspace: Workspace, at: number, urls: readonly string[]): Promise<Workspace> {
+function agentFiles(workspace: Workspace, at: number, urls: readonly string[], port: number): Workspace {
   const own = (name: string): string => join(workspace.directory, 'agent', `${at}-${name}`);
   const settings = parse(readFileSync(workspace.paths.agentConfig, 'utf8'));
   writeFileSync(own('sys-config.json'), JSON.stringify({ kms_urls: urls, vm_config: workspace.vmConfig }));
@@ -81,7 +83,7 @@ async function agentFiles(workspace: Workspace, at: number, urls: readonly strin
     default: { core: { keys_file: own('keys.json'), sys_config_file: own('sys-config.json') } },
     internal: { address: `unix:${own('dstack.sock')}` },
     'internal-v0': { address: `unix:${own('tappd.sock')}` },
-    external: { port: await sparePort() },
+    external: { port },
   };
   writeFileSync(own('dstack.toml'), stringify(mergeDocuments(settings, changes)));
   return {

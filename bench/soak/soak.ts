@@ -1,4 +1,4 @@
-// `npm run bench -- --soak`: three replicas and their agents under steady calls, reloads, outages and a rotation.
+// `npm run bench -- --soak`: three replicas and their agents under steady and cancelled calls, reloads, outages and a rotation.
 import { globSync, readdirSync } from 'node:fs';
 import { join } from 'node:path';
 import { setTimeout as delay } from 'node:timers/promises';
@@ -14,6 +14,7 @@ import { residentMiB } from '../resident-memory.js';
 import { print } from '../rpc/comparisons.js';
 import { Servers } from '../rpc/servers.js';
 import { type Caller, callersOf } from './callers.js';
+import { budgetsInUse } from './cancellations.js';
 import { type SoakedServices, startServices } from './services.js';
 
 const MAX_GROWTH = 1.1;
@@ -144,6 +145,8 @@ async function printCounts(services: SoakedServices, tally: Tally): Promise<void
   );
   for (const failure of failures.slice(0, 20)) process.stdout.write(`  ${failure}\n`);
   process.stdout.write(`The PCCS answered ${answered} requests, and dropped ${dropped}.\n`);
+  const inUse = await budgetsInUse(services);
+  count('budgets still in use', inUse.length, inUse.join('; ') || 'of calls, streams and body bytes');
   const ids = await recorded(services);
   count('releases without a record', [...releases].filter((id) => !ids.has(id)).length, `of ${releases.size}`);
 }

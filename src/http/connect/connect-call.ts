@@ -34,6 +34,7 @@ export class ConnectCall {
   readonly call: Call;
   readonly #limits: CallLimits;
   #state: 'not called' | 'running' | 'answered' = 'not called';
+  #hasEnded = false;
 
   constructor(method: DescMethod, exchange: Exchange, limits: CallLimits) {
     this.method = method;
@@ -50,8 +51,9 @@ export class ConnectCall {
     return new ConnectError(wire.message, codeFromString(wire.connectCode), undefined, details);
   }
 
-  /** Records the call when its response is complete or closed, unless its handler still runs or it has failed already. */
+  /** Records the call when its response is complete or closed. If its handler still runs, that handler's result does. */
   end(isUnencoded: boolean): void {
+    this.#hasEnded = true;
     if (this.call.settled || this.#state === 'running') return;
     const { pipeline } = this.#limits;
     if (this.#state === 'not called') pipeline.settle(this.call, invalidArgument('not a request of this procedure'));
@@ -78,6 +80,8 @@ export class ConnectCall {
     return new Promise((resolve, reject) => {
       const done = (answer: T): void => {
         this.#state = 'answered';
+        // The library does not end a response that has closed.
+        if (this.#hasEnded) this.end(false);
         resolve(answer);
       };
       const fail = (error: unknown): void => reject(this.refuse(error));
