@@ -122,7 +122,7 @@ describe('a cloud set-up of dstack-node 0.7', () => {
     expect(printed).not.toContain('only with a proof');
     expect(people.delays - delays).toBe(2);
     expect(cloud.google.instances.all().map(({ name }) => name)).toEqual(['kms-3', 'kms-4', 'web']);
-    const upgraded = { release: expect.stringContaining('0.8.0') };
+    const upgraded = { release: expect.stringContaining('0.9.0') };
     expect((await status()).replicas).toMatchObject([upgraded, upgraded]);
     expect(await presentKeys()).toEqual(keys);
     await expectBackupOfFirstRoot('backup-0.json');
