@@ -335,5 +335,6 @@ function readAppKeyResponse(response: ResponseOf<'GetAppKey'>): KmsAppKeys {
     osImageHash: response.hex('os_image_hash', null),
     ...epochsOf(response),
     ...declaredKeysOf(response),
+    ...(response.boolean('leaked', false) && { isCompromised: true }),
   };
 }

@@ -4,6 +4,7 @@ import { parseCertificate } from '../lib/x509/certificate.js';
 import { parsePemChain } from '../lib/x509/pem.js';
 import type { AppKeys, KeyProvider } from './app-keys.js';
 import { firstToDeliver } from './first-to-deliver.js';
+import type { EpochOptions } from './key-epochs.js';
 import { clearestRefusal } from './kms-replicas.js';
 import { inLookupOrder, type KmsLookup } from './lookup-order.js';
 
@@ -11,12 +12,14 @@ import { inLookupOrder, type KmsLookup } from './lookup-order.js';
 export interface KmsKeySource {
   getTempCaCert(): Promise<{ readonly tempCaCert: string; readonly tempCaKey: string }>;
   /** The keys an instance needs at boot (notes/kms.md section 13.1). */
-  getAppKey(vmConfig: string): Promise<KmsAppKeys>;
+  getAppKey(vmConfig: string, epochs?: EpochOptions): Promise<KmsAppKeys>;
 }
 
 /** The response of a KMS to an instance at boot. `caCert` is its root CA. */
 export interface KmsAppKeys extends Omit<AppKeys, 'keyProvider' | 'epochsUnknown'> {
   readonly osImageHash: Uint8Array;
+  /** The KMS gave these keys only to decrypt old data. */
+  readonly isCompromised?: true;
 }
 
 export interface Provisioned {
@@ -30,6 +33,8 @@ export interface ProvisionOptions {
   readonly kmsUrls: readonly string[];
   readonly connect: (url: string) => KmsKeySource;
   readonly vmConfig: string;
+  /** Missing for the current one. */
+  readonly appEpoch?: number | undefined;
   /** Called for every KMS that fails. */
   readonly onFailure: (url: string, error: unknown) => void;
   /** Lets the others go ahead of a KMS whose name is slow to resolve. */
@@ -44,6 +49,7 @@ export async function provisionFromKms({
   kmsUrls,
   connect,
   vmConfig,
+  appEpoch,
   onFailure,
   lookUp = null,
 }: ProvisionOptions): Promise<Provisioned> {
@@ -53,7 +59,7 @@ export async function provisionFromKms({
   const provisioned = await firstToDeliver(inLookupOrder(kmss, lookUp), async ({ kms, unresolved }) => {
     try {
       if (unresolved !== null) throw unresolved;
-      return await keysFrom(kms.url, connect(kms.url), vmConfig);
+      return await keysFrom(kms.url, connect(kms.url), vmConfig, { appEpoch });
     } catch (error) {
       failures.push(error);
       onFailure(kms.url, error);
@@ -64,8 +70,9 @@ export async function provisionFromKms({
   throw clearestRefusal(failures.filter((error) => error instanceof KmsClientError)) ?? failures[0];
 }
 
-async function keysFrom(url: string, kms: KmsKeySource, vmConfig: string): Promise<Provisioned> {
-  const { osImageHash, ...given } = await kms.getAppKey(vmConfig);
+async function keysFrom(url: string, kms: KmsKeySource, vmConfig: string, epochs: EpochOptions): Promise<Provisioned> {
+  const { osImageHash, isCompromised, ...given } = await kms.getAppKey(vmConfig, epochs);
+  if (isCompromised) throw new KmsClientError('KMS_REFUSED', 'these keys have leaked, so no boot may use them');
   const { tempCaCert, tempCaKey } = await kms.getTempCaCert();
   const [root] = parsePemChain(given.caCert, 1);
   const provider: KeyProvider = {

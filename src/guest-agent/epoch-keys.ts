@@ -15,6 +15,8 @@ export interface EpochPair {
 
 /** The keys of an application that change with its epochs. */
 export interface EpochKeys extends Omit<AppKeys, 'keyProvider' | 'caCert' | 'gatewayAppId'> {
+  /** The KMS gave these keys only to decrypt old data. */
+  readonly isCompromised?: true;
   /** Stands in for the epochs of boot keys whose file names none. */
   readonly epochSearch?: {
     /** @throws ServiceError NOT_READY */

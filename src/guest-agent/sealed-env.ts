@@ -33,7 +33,8 @@ export async function openSealedEnv(file: Uint8Array, inputs: SealedEnvInputs): 
 
 async function decrypt(envelope: Envelope, inputs: SealedEnvInputs): Promise<Uint8Array> {
   const { open } = await import('../lib/crypto/sealed-env/cipher.js');
-  for await (const secret of candidateKeys(envelope, inputs)) {
+  for await (const keys of candidateKeys(envelope, inputs)) {
+    const secret = envelope.epochs === null ? keys.envCryptKey : keys.sealedEnvKey;
     if (secret?.length !== 32)
       throw new FormatError(
         envelope.epochs === null
@@ -41,7 +42,11 @@ async function decrypt(envelope: Envelope, inputs: SealedEnvInputs): Promise<Uin
           : 'cannot be opened: no KMS gave this instance a key for its format. For a KMS before upstream dstack 0.6.4, seal with --legacy',
       );
     const plaintext = await open(envelope, secret);
-    if (plaintext !== null) return plaintext;
+    if (plaintext === null) continue;
+    // The host chooses the file, and could give a repaired version the secrets that an attacker has read.
+    if (keys.isCompromised)
+      throw new FormatError('was sealed to keys that have leaked: replace its secrets, and seal them again');
+    return plaintext;
   }
   throw new FormatError('does not decrypt: it was sealed for another application id or KMS, or it was changed');
 }
@@ -50,15 +55,15 @@ async function decrypt(envelope: Envelope, inputs: SealedEnvInputs): Promise<Uin
 async function* candidateKeys(
   { epochs }: Envelope,
   { keys, keysOfEpochs }: SealedEnvInputs,
-): AsyncGenerator<Uint8Array | undefined> {
+): AsyncGenerator<EpochKeys> {
   if (epochs !== null) {
-    if (keys.epochSearch && keys.sealedEnvKey) yield keys.sealedEnvKey;
-    yield (await keysOfEpochs(epochs, 'sealedEnvKey')).sealedEnvKey;
+    if (keys.epochSearch && keys.sealedEnvKey) yield keys;
+    yield await keysOfEpochs(epochs, 'sealedEnvKey');
     return;
   }
   // The usual file opens without a KMS.
-  if (keys.epochSearch) yield keys.envCryptKey;
+  if (keys.epochSearch) yield keys;
   const { rootEpoch: newest } = await bootEpochs(keys);
   for (let rootEpoch = newest; rootEpoch >= 0 && rootEpoch > newest - MAX_LEGACY_ROOTS; rootEpoch--)
-    yield (await keysOfEpochs({ rootEpoch, appEpoch: 0 })).envCryptKey;
+    yield await keysOfEpochs({ rootEpoch, appEpoch: 0 });
 }

@@ -15,7 +15,7 @@ afterAll(stopAll);
 // The lint checks the types of tests.
 expectTypeOf<FieldName<GetKeyResponse>>().toEqualTypeOf<'key' | 'root_epoch' | 'app_epoch'>();
 expectTypeOf<Parameters<ResponseOf<'GetKey'>['hex']>[0]>().toEqualTypeOf<'key'>();
-expectTypeOf<RequestOf<'GetSealedEnvPubKey'>>().toEqualTypeOf<{ readonly app_id?: string | undefined }>();
+expectTypeOf<RequestOf<'GetAppEnvEncryptPubKey'>>().toEqualTypeOf<{ readonly app_id?: string | undefined }>();
 expectTypeOf<'GetMetadata'>().not.toExtend<KmsMethod>();
 
 it('the client library loads no protobuf runtime', () => {

@@ -70,7 +70,7 @@ describe('measureProvisioning', () => {
     osImageHash: bytes(32),
   };
 
-  it('measures image, provider and the end of boot, in this order', async () => {
+  it('measures image, provider, app epoch and the end of boot, in this order', async () => {
     const source = machine();
     await measureProvisioning(fromKms, createMeasuredLog(source), []);
     expect(
@@ -81,6 +81,7 @@ describe('measureProvisioning', () => {
     ).toEqual([
       ['os-image-hash', '07'.repeat(32)],
       ['key-provider', '{"name":"kms","id":"0707"}'],
+      ['app-epoch', '00000000'],
       ['system-ready', ''],
     ]);
   });
@@ -117,8 +118,18 @@ describe('measureProvisioning', () => {
     expect((await eventsOf(source)).map(({ event }) => event)).toEqual([
       'os-image-hash',
       'key-provider',
+      'app-epoch',
       'system-ready',
     ]);
+  });
+
+  it('refuses keys of another app epoch than this boot measured', async () => {
+    const source = machine();
+    const log = createMeasuredLog(source);
+    await measureProvisioning({ ...fromKms, keys: { ...fromKms.keys, appEpoch: 258 } }, log, []);
+    const soFar = (await source.attest(new Uint8Array(64))).stack.runtimeEvents;
+    expect(hex(soFar[2]?.payload ?? new Uint8Array())).toBe('00000102');
+    await expect(measureProvisioning(fromKms, log, soFar)).rejects.toEqual(errorCode('ConfigError', 'CONFIG_INVALID'));
   });
 
   it('refuses keys of another provider than this boot measured', async () => {

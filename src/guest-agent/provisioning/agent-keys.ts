@@ -1,9 +1,11 @@
 import { existsSync } from 'node:fs';
 import { STRICT_POLICY } from '../../attestation/appraisal/policy.js';
+import { appEpochIn } from '../../attestation/evidence/app-epoch.js';
 import type { AttestationVerifier } from '../../attestation/evidence/attestation-verifier.js';
 import type { EvidenceSource } from '../../attestation/evidence/evidence-source.js';
 import type { GpuSource } from '../../attestation/evidence/gpu-source.js';
 import { readConfiguredText } from '../../lib/config/load-file.js';
+import { REPORT_DATA_LENGTH } from '../../lib/crypto/report-data.js';
 import { hex } from '../../lib/encoding/hex.js';
 import { messageChain } from '../../lib/errors/base.js';
 import { ConfigError } from '../../lib/errors/config-error.js';
@@ -87,7 +89,7 @@ export async function obtainKeys(inputs: KeyInputs): Promise<Provisioned> {
   const { keysFile, provisioning } = config.core;
   const keys = localKeys(inputs);
   if (keys !== null) return { keys, osImageHash: null };
-  await checkLaunchBinding(inputs);
+  const appEpoch = await appEpochOfThisBoot(inputs);
   const pin = pinOf(inputs);
   const proofKey = proofKeyOfThisBoot(inputs);
   const provisioned = await provisionFromKms({
@@ -96,9 +98,10 @@ export async function obtainKeys(inputs: KeyInputs): Promise<Provisioned> {
       const client = kmsClient(inputs, { url, rootPem: null, rootSpki: pin, prove: proveWith(() => proofKey) });
       if (kmsUrlsOf(inputs).length > 1) return client;
       const balancer = new KmsReplicas([{ url, client }]);
-      return { ...client, getAppKey: (vmConfig) => balancer.ask((kms) => kms.getAppKey(vmConfig)) };
+      return { ...client, getAppKey: (...request) => balancer.ask((kms) => kms.getAppKey(...request)) };
     },
     vmConfig: kmsVmConfig(inputs),
+    appEpoch,
     onFailure: (url, error) => log.warn({ url, error: messageChain(error) }, 'a KMS gave no keys'),
     lookUp: kmsLookup(inputs.openTransport),
   });
@@ -109,6 +112,16 @@ export async function obtainKeys(inputs: KeyInputs): Promise<Provisioned> {
   );
   if (provisioning.writeKeysFile) await writeKeysFile(keysFile, provisioned.keys);
   return provisioned;
+}
+
+/**
+ * Checks the launch, and returns the app epoch that this boot is bound to: the measured one after a restart of the
+ * agent, or else the host's pin. Returns undefined for the current one.
+ */
+async function appEpochOfThisBoot(inputs: KeyInputs): Promise<number | undefined> {
+  const attestation = await inputs.evidence.attest(new Uint8Array(REPORT_DATA_LENGTH));
+  const launch = checkLaunchBinding(attestation, inputs);
+  return appEpochIn(attestation.stack.runtimeEvents) ?? launch?.appEpoch ?? undefined;
 }
 
 export function kmsUrlsOf({ config, sys }: Pick<KeyInputs, 'config' | 'sys'>): readonly string[] {

@@ -1,10 +1,9 @@
-import type { EvidenceSource } from '../../attestation/evidence/evidence-source.js';
+import type { Attestation } from '../../attestation/evidence/attestation.js';
 import { gpuPolicyHash, initScriptHashes } from '../../attestation/launch/compose-digests.js';
 import { configDigestV2, type LaunchIdentity } from '../../attestation/launch/config-id.js';
-import { mrConfigHostData, parseMrConfig } from '../../attestation/sev-snp/mr-config.js';
+import { type MrConfig, mrConfigHostData, parseMrConfig } from '../../attestation/sev-snp/mr-config.js';
 import { parseSnpReport } from '../../attestation/sev-snp/report.js';
 import { tdReportOf } from '../../attestation/tdx/quote.js';
-import { REPORT_DATA_LENGTH } from '../../lib/crypto/report-data.js';
 import { equalBytes, isAllZero } from '../../lib/encoding/bytes.js';
 import { hex } from '../../lib/encoding/hex.js';
 import { ConfigError } from '../../lib/errors/config-error.js';
@@ -14,7 +13,6 @@ import { ownAppInfo } from '../own-app-info.js';
 import type { SysConfig } from '../../client/sys-config.js';
 
 export interface LaunchInputs {
-  readonly evidence: Pick<EvidenceSource, 'variant' | 'attest'>;
   readonly compose: Pick<AppCompose, 'hash' | 'keyProviderId' | 'text'>;
   readonly sys: Pick<SysConfig, 'mrConfig'>;
 }
@@ -28,34 +26,34 @@ interface Own extends LaunchIdentity {
 /**
  * Checks that the host launched this machine for this compose file and a KMS (notes/attestation.md section 5.5). On
  * SEV-SNP nothing else ties the file, with its pin and `allowed_envs`, to the application that the KMS sees.
- * @throws ConfigError CONFIG_INVALID; EvidenceSourceError, VerificationError
+ * @returns the `mr_config` that the launch has measured; null if it has measured none
+ * @throws ConfigError CONFIG_INVALID; VerificationError
  */
-export async function checkLaunchBinding({ evidence, compose, sys }: LaunchInputs): Promise<void> {
-  if (evidence.variant !== 'dstack-tdx' && evidence.variant !== 'dstack-amd-sev-snp') return;
-  const attestation = await evidence.attest(new Uint8Array(REPORT_DATA_LENGTH));
+export function checkLaunchBinding(attestation: Attestation, { compose, sys }: LaunchInputs): MrConfig | null {
   const { platform } = attestation;
   const own = (): Own => {
     const { appId, instanceId } = ownAppInfo(attestation);
     const { hash: composeHash, keyProviderId, text: composeText } = compose;
     return { appId, instanceId, composeHash, composeText, keyProvider: 'kms', keyProviderId };
   };
-  if (platform.kind === 'sev-snp') checkDocument(platform.mrConfig, parseSnpReport(platform.report).hostData, own());
-  if (platform.kind !== 'tdx') return;
+  if (platform.kind === 'sev-snp')
+    return checkDocument(platform.mrConfig, parseSnpReport(platform.report).hostData, own());
+  if (platform.kind !== 'tdx') return null;
   const { mrConfigId } = tdReportOf(platform.quote);
   // A TDX host may leave it unset: RTMR3 has the compose hash too.
-  if (!isAllZero(mrConfigId)) checkConfigId(mrConfigId, sys.mrConfig, own());
+  return isAllZero(mrConfigId) ? null : checkConfigId(mrConfigId, sys.mrConfig, own());
 }
 
-function checkConfigId(id: Uint8Array, document: string, own: Own): void {
+function checkConfigId(id: Uint8Array, document: string, own: Own): MrConfig | null {
   const [version, digest] = [id[0], id.subarray(1, 33)];
   if (version === 1) checkEqual('the compose hash in MRCONFIGID', digest, own.composeHash);
   else if (version === 2) checkEqual('the digest in MRCONFIGID', digest, configDigestV2(own));
-  else if (version === 3) checkDocument(document, digest, own);
-  else throw mismatch(`MRCONFIGID has the unknown version ${version}`);
+  else if (version !== 3) throw mismatch(`MRCONFIGID has the unknown version ${version}`);
   if (!isAllZero(id.subarray(33))) throw mismatch('MRCONFIGID has unknown bytes after its digest');
+  return version === 3 ? checkDocument(document, digest, own) : null;
 }
 
-function checkDocument(document: string, measured: Uint8Array, own: Own): void {
+function checkDocument(document: string, measured: Uint8Array, own: Own): MrConfig {
   if (!equalBytes(mrConfigHostData(document), measured))
     throw mismatch('mr_config of the system configuration is missing, or not the measured one');
   const config = parseMrConfig(document);
@@ -65,6 +63,7 @@ function checkDocument(document: string, measured: Uint8Array, own: Own): void {
   if (keyProviderId.length > 0) checkEqual('key_provider_id of mr_config', keyProviderId, own.keyProviderId);
   if (appId.length > 0) checkEqual('app_id of mr_config', appId, own.appId);
   checkOptionalParts(config, own);
+  return config;
 }
 
 /** On SEV-SNP a verifier reads these in the document, so each one that is there must be true. */

@@ -15,10 +15,12 @@ import type {
 import { productOf } from '../../attestation/sev-snp/product.js';
 import { CollateralError } from '../../lib/errors/collateral-error.js';
 import { callerBootInfo } from './caller-boot-info.js';
-import { checkProof, type ProofRequest, type ProofRules } from './check-proof.js';
+import { checkProof, type ProofRequest, type ProofRules, provenEpochs } from './check-proof.js';
 import { denialInContext, isDenial } from '../authorization/denial.js';
+import { assertSafeCurrentKeys } from '../epochs/compromised-keys.js';
 import { type EpochRequest, grantEpochs } from '../epochs/grant-epochs.js';
 import type { ReleasePolicy } from '../epochs/release-policy.js';
+import { assertNotReplayed } from '../epochs/replayed-evidence.js';
 import type { ImageRules } from '../../attestation/appraisal/known-images.js';
 import type { Unchecked } from '../../attestation/launch/tdx-launch.js';
 import { withGpuBootRecord } from './gpu-boot-record.js';
@@ -73,7 +75,7 @@ export interface Admission extends Authorization {
 
 /**
  * Runs the checks of every release in order (spec/key-release.md section 5.1): BootInfo → appraisal of the evidence → platform
- * gate → policy → epochs → proof → image. Returns only when all have passed. The platform gate needs no network, so the policy is never
+ * gate → policy → epochs → compromise → proof → image. Returns only when all have passed. The platform gate needs no network, so the policy is never
  * asked about a caller it stops.
  * @throws AppraisalError, PolicyError; VerificationError as `bootInfo` (of the evidence);
  *   ServiceError INVALID_ARGUMENT (VM configuration, ticket, boot record or epochs of the request)
@@ -82,7 +84,10 @@ export function admit(request: AdmissionRequest, rules: ReleaseRules): Promise<A
   const ofApp: Grant = (info, decision) => {
     const { grantRules } = rules.authorizer;
     const granted = grantEpochs(request, info, decision, grantRules);
-    checkProof(request, { appId: info.appId, decision, granted, keyring: grantRules.keyring }, rules);
+    const allowed = { appId: info.appId, decision, granted, keyring: grantRules.keyring };
+    assertSafeCurrentKeys(request, allowed, () => provenEpochs(request, allowed, rules));
+    assertNotReplayed(request, allowed);
+    checkProof(request, allowed, rules);
     return granted;
   };
   return admitWith(request, rules, isOfApp(request.operation) ? ofApp : ofKms);

@@ -2,10 +2,8 @@ import { timingSafeEqual } from 'node:crypto';
 import { isOrdered } from '../../attestation/evidence/ordered.js';
 import { claimsOfProof, PROOF_BYTES, type ProofEpochs } from '../../lib/crypto/key-proof.js';
 import { AppraisalError } from '../../lib/errors/appraisal-error.js';
-import { NO_LEAK } from '../epochs/app-leak.js';
+import { compromiseOf, type Grant, isCompromised } from '../epochs/compromised-keys.js';
 import type { EpochRequest } from '../epochs/grant-epochs.js';
-import type { Keyring } from '../keys/keyring.js';
-import type { Authorization, KeyEpochs } from '../authorization/app-authorizer.js';
 
 export interface ProofRequest extends Pick<EpochRequest, 'verified' | 'boundMachine'> {
   /** Empty or missing for none. */
@@ -20,13 +18,9 @@ export interface ProofRules {
   readonly clock: () => number;
 }
 
-/** The release that the policy and the rules of epochs have allowed an application. */
-export interface Allowed {
+export interface Allowed extends Grant {
   /** 20 bytes, hex. */
   readonly appId: string;
-  readonly decision: Authorization;
-  readonly granted: KeyEpochs;
-  readonly keyring: Keyring;
 }
 
 /**
@@ -35,43 +29,43 @@ export interface Allowed {
  * @throws AppraisalError PROOF_MISSING, PROOF_INVALID, PROOF_EXPIRED, KEYS_LEAKED
  */
 export function checkProof(request: ProofRequest, allowed: Allowed, rules: ProofRules): void {
-  const { verified, boundMachine, proof = new Uint8Array(), needsNoProof = false } = request;
+  const { verified, boundMachine, needsNoProof = false } = request;
   if (needsNoProof || rules.insecureKeysWithoutProof || allowed.decision.insecureKeysWithoutProof === true) return;
   if (!isOrdered(verified) && !(boundMachine && isOrdered(boundMachine))) return;
-  if (proof.length === 0)
+  const proven = provenEpochs(request, allowed, rules);
+  if (proven === null)
     throw new AppraisalError(
       'PROOF_MISSING',
       "evidence of a running application needs a proof, since a visitor may have ordered it. Ask the guest agent, or give the proof key. Only insecureKeysWithoutProof in the application's policy entry, or core.insecure_keys_without_proof, waives that",
     );
+  if (isCompromised(proven, compromiseOf(allowed.decision, allowed.keyring)))
+    throw new AppraisalError(
+      'KEYS_LEAKED',
+      `the proof is made with keys of root epoch ${proven.rootEpoch} and app epoch ${proven.appEpoch}, which have leaked, so it gets no keys and no identity: boot the machine again`,
+    );
+}
+
+/**
+ * Verifies the caller's proof, and returns the epochs of the key that made it. Returns null if the caller sent none.
+ * @throws AppraisalError PROOF_INVALID, PROOF_EXPIRED
+ */
+export function provenEpochs(
+  { verified, proof = new Uint8Array() }: ProofRequest,
+  { appId, keyring }: Allowed,
+  { clock }: ProofRules,
+): ProofEpochs | null {
+  if (proof.length === 0) return null;
   const claims = claimsOfProof(proof);
   if (claims === null) throw invalid(`must have ${PROOF_BYTES} bytes`);
-  const { keyring } = allowed;
   if (claims.rootEpoch >= keyring.epochs.length) throw invalid('names a root epoch that this KMS lacks');
   const { deriver } = keyring.at(claims.rootEpoch);
-  if (!timingSafeEqual(proof, deriver.proof(Buffer.from(allowed.appId, 'hex'), claims, verified.reportData)))
+  if (!timingSafeEqual(proof, deriver.proof(Buffer.from(appId, 'hex'), claims, verified.reportData)))
     throw invalid(
       `is not one for this evidence, by this application's proof key of root epoch ${claims.rootEpoch} and app epoch ${claims.appEpoch}`,
     );
-  if (Math.floor(rules.clock()) > claims.end)
+  if (Math.floor(clock()) > claims.end)
     throw new AppraisalError('PROOF_EXPIRED', 'the proof has ended with its certificate: ask for a new certificate');
-  if (isLeaked(claims, allowed) && isLater(allowed.granted, claims))
-    throw new AppraisalError(
-      'KEYS_LEAKED',
-      `the proof is made with keys of root epoch ${claims.rootEpoch} and app epoch ${claims.appEpoch}, which have leaked, so it gets no later keys and no identity: boot the machine again`,
-    );
-}
-
-/** A root that is made after a leak shuts the earlier ones out only once it is current. */
-function isLeaked({ rootEpoch, appEpoch }: ProofEpochs, { decision, keyring }: Allowed): boolean {
-  return (
-    rootEpoch < keyring.firstSafeEpoch(decision.epochs?.rootEpoch ?? 0) ||
-    appEpoch <= (decision.leakedAppEpoch ?? NO_LEAK)
-  );
-}
-
-/** SVIDs and tokens are of the current epochs, which are later than any leaked one. */
-function isLater(granted: KeyEpochs, proved: ProofEpochs): boolean {
-  return granted.rootEpoch > proved.rootEpoch || granted.appEpoch > proved.appEpoch;
+  return claims;
 }
 
 function invalid(problem: string): AppraisalError {

@@ -1,4 +1,5 @@
 import { claim, isSystemReady } from '../../attestation/event-log/boundary.js';
+import { measuredAppEpoch } from '../../attestation/evidence/app-epoch.js';
 import { measuresEvents } from '../../attestation/evidence/measured-events.js';
 import type { VerifiedAttestation } from '../../attestation/evidence/verified.js';
 import { kmsRootIn } from '../../attestation/event-log/kms-root.js';
@@ -14,9 +15,11 @@ export interface BootState {
   readonly root: number | null;
   /** True if the hardware vouches for `root`. */
   readonly isRootMeasured: boolean;
+  /** The measured app epoch; null if it is unknown. */
+  readonly appEpoch: number | null;
 }
 
-/** Reads from a machine's evidence how far it had booted, and which root of this KMS it names as its key provider. */
+/** Reads from a machine's evidence how far it had booted, and which epochs it names as its own. */
 export function bootStateOf(verified: VerifiedAttestation, keyring: Keyring): BootState {
   const { platform, attestation } = verified;
   const events = attestation.stack.runtimeEvents;
@@ -31,5 +34,6 @@ export function bootStateOf(verified: VerifiedAttestation, keyring: Keyring): Bo
     isMeasured,
     root: root < 0 ? null : root,
     isRootMeasured: isMeasured || launchedPin !== null,
+    appEpoch: measuredAppEpoch(verified),
   };
 }

@@ -3,6 +3,7 @@ import { SIGNED_MESSAGE_PREFIX, signMessage, timestamped } from '../../lib/crypt
 import { uint32, uint64 } from '../../lib/encoding/bytes.js';
 import { hex } from '../../lib/encoding/hex.js';
 import { AppraisalError } from '../../lib/errors/appraisal-error.js';
+import { diagnosed } from '../../lib/errors/diagnostic.js';
 import { invalidArgument } from '../../lib/errors/service-error.js';
 import type { AppAuthorizer, KeyEpochs } from '../authorization/app-authorizer.js';
 import { explainOutage } from '../authorization/denial.js';
@@ -66,7 +67,8 @@ export class EnvEncryptKeys {
 
   /**
    * @throws ServiceError INVALID_ARGUMENT unless `appId` is 20 bytes of an application with its first keys, INTERNAL_ERROR
-   *   when this KMS is no longer allowed, RESOURCE_EXHAUSTED when `sender` asks too often; PolicyError BACKEND_…
+   *   when this KMS is no longer allowed, RESOURCE_EXHAUSTED when `sender` asks too often; PolicyError BACKEND_…;
+   *   AppraisalError KEYS_LEAKED if the application stays on a compromised root
    */
   async get(appId: Uint8Array, sender: string, shownRoot?: number): Promise<EnvEncryptKey> {
     const { rootEpoch, appEpoch } = await this.#epochs(appId, sender, shownRoot);
@@ -100,9 +102,7 @@ export class EnvEncryptKeys {
     const { own, ofPeers, isUncompared } = await recordsOf(hex(appId));
     const hasAppLeaked = [own, ofPeers].some(({ leak }) => leak !== undefined && appEpoch <= leak.appEpoch);
     const isHistorical = appEpoch < current;
-    // Upstream's tools ignore the field `leaked`, and would seal secrets to this key.
-    if (isHistorical && hasAppLeaked)
-      throw new AppraisalError('KEYS_LEAKED', `app epoch ${appEpoch} is compromised: seal to the current app epoch`);
+    if (isHistorical && hasAppLeaked) throw noSealingKey(`app epoch ${appEpoch}`);
     const { deriver, k256 } = keyring.at(rootEpoch);
     const { publicKey } = deriver.sealedEnvironment(appId, appEpoch);
     const timestamp = BigInt(Math.floor(this.#dependencies.clock()));
@@ -129,10 +129,15 @@ export class EnvEncryptKeys {
       authorizer.appEpoch(hex(appId), sender),
       shownRoot < keyring.currentEpoch ? authorizer.appRootEpoch(hex(appId), sender) : undefined,
     ]).catch(explainOutage(NO_EPOCH));
-    return { rootEpoch: applicationRoot(keyring.currentEpoch, shownRoot, stay), appEpoch };
+    const rootEpoch = applicationRoot(keyring.currentEpoch, shownRoot, stay);
+    if (rootEpoch < keyring.firstSafeEpoch(keyring.currentEpoch)) throw noSealingKey(`root epoch ${rootEpoch}`);
+    return { rootEpoch, appEpoch };
   }
 
-  /** The key is still given, because agents and replicas read epochs from it. */
+  /**
+   * A compromised key is still given while this KMS takes it for the current one, because agents and replicas read
+   * epochs from it.
+   */
   #warnings(
     rootEpoch: number,
     isUncompared: boolean,
@@ -141,4 +146,12 @@ export class EnvEncryptKeys {
     const hasLeaked = hasAppLeaked || rootEpoch < this.#dependencies.keyring.firstSafeEpoch();
     return { ...(hasLeaked && { leaked: true }), ...(isUncompared && { uncompared: true }) };
   }
+}
+
+/** Upstream's tools ignore the field `leaked`, and would seal secrets to a compromised key. */
+function noSealingKey(epoch: string): AppraisalError {
+  return new AppraisalError(
+    'KEYS_LEAKED',
+    diagnosed(`${epoch} has leaked, so it has no sealing key`, 'SEALING_KEY_LEAKED'),
+  );
 }

@@ -4,6 +4,7 @@ import { withContext } from '../../lib/errors/with-context.js';
 import { invalidArgument } from '../../lib/errors/service-error.js';
 import { admit, type ReleaseRules } from '../admission/admit.js';
 import type { KeyEpochs, WantedEpochs } from '../authorization/app-authorizer.js';
+import { compromiseOf, isCompromised } from '../epochs/compromised-keys.js';
 import type { Keyring } from '../keys/keyring.js';
 import type { KeyClient, ReleaseLog } from './release-log.js';
 import type { SelfAuthorization } from '../self/self-authorization.js';
@@ -23,6 +24,8 @@ export interface ReleasedAppKeys extends KeyEpochs {
   /** Opens environments in the format since dstack 0.6.4 (notes/epochs.md section 13). */
   readonly sealedEnvKey: Uint8Array;
   readonly declaredKeys?: { readonly names: string[] };
+  /** These keys are compromised. */
+  readonly leaked?: true;
 }
 
 export interface AppKeyRequest {
@@ -87,6 +90,7 @@ export async function releaseAppKey(
     osImageHash: Buffer.from(bootInfo.osImageHash, 'hex'),
     sealedEnvKey: deriver.sealedEnvironment(appId, appEpoch).secret,
     ...(declaredKeys && { declaredKeys: { names: [...declaredKeys] } }),
+    ...(isCompromised(keyEpochs, compromiseOf(admission, keyring)) && { leaked: true }),
   };
 }
 

@@ -1,3 +1,4 @@
+import { measuredAppEpoch } from '../../attestation/evidence/app-epoch.js';
 import type { AttestationVerifier } from '../../attestation/evidence/attestation-verifier.js';
 import type { BootInfo } from '../../attestation/evidence/boot-info.js';
 import { appInfo, unverifiedAppInfo } from '../../attestation/evidence/measurements.js';
@@ -56,8 +57,8 @@ export interface SignCertificateDependencies extends ReleaseDependencies {
 
 /**
  * SignCert (notes/kms.md section 13.6): a certificate chain in PEM, leaf first. The decision rests on the evidence
- * inside the request, which must be bound to the certified key. The steps in order; those of `admit` are the same for
- * every release.
+ * inside the request, which must be bound to the certified key. The CA is that of the measured app epoch, or of the
+ * current one if that is unknown. The steps in order; those of `admit` are the same for every release.
  * @throws ServiceError INVALID_ARGUMENT (version, request, signature, proof), VerificationError in the context "Quote
  *   verification failed", AppraisalError SESSION_OTHER_MACHINE, what `admit` and `ReleaseLog` throw
  */
@@ -85,6 +86,7 @@ export async function signCertificate(
   const admission = await admit(
     {
       ...caller,
+      epochs: { appEpoch: measuredAppEpoch(verified) },
       trustedRoot,
       subject: config.subject,
       view: 'boot-time',
@@ -109,7 +111,7 @@ export async function signCertificate(
       appInfo: config.withAppInfo ? certificateAppInfo(verified, vmConfig) : null,
       attestation: config.withAttestation ? encodeAttestation(stripForCertificate(attestation)) : null,
       validity,
-      keyEpochs,
+      appEpoch: keyEpochs.appEpoch,
       proof,
     },
     appCa,

@@ -1,6 +1,6 @@
+import { uint32 } from '../encoding/bytes.js';
 import { DerError, readDer, TAG } from '../encoding/der.js';
 import { octetString } from '../encoding/der-write.js';
-import { MsgpackWriter } from '../encoding/msgpack-write.js';
 import { utf8 } from '../encoding/utf8.js';
 import { VerificationError } from '../errors/verification-error.js';
 import { type AppInfo, encodeAppInfo } from './app-info-extension.js';
@@ -25,8 +25,8 @@ export interface DstackExtensions {
   readonly specialUsage: string | null;
   /** Versioned attestation, already stripped. */
   readonly attestation: Uint8Array | null;
-  /** The epochs of the CA that a KMS signed with (notes/epochs.md section 7). */
-  readonly keyEpochs?: { readonly rootEpoch: number; readonly appEpoch: number } | undefined;
+  /** The app epoch of the CA that a KMS signed with (notes/epochs.md section 7). */
+  readonly appEpoch?: number | undefined;
   /** The roots of a KMS, from epoch 0 on. */
   readonly roots?: readonly ListedRoot[] | undefined;
   /** For the evidence in the same certificate (spec/key-release.md section 5.4). */
@@ -40,25 +40,22 @@ export const NO_DSTACK_EXTENSIONS: DstackExtensions = {
   attestation: null,
 };
 
-/** The extensions in the order of notes/kms.md section 5: app id, app info, usage, attestation, epochs, roots, proof; none is critical. */
+/** The extensions in the order of notes/kms.md section 5: app id, app info, usage, attestation, app epoch, roots, proof; none is critical. */
 export function dstackExtensions({
   appId,
   appInfo,
   specialUsage,
   attestation,
-  keyEpochs,
+  appEpoch,
   roots,
   proof = null,
 }: DstackExtensions): ExtensionToWrite[] {
-  const epochs =
-    keyEpochs &&
-    new MsgpackWriter().map(2).text('root_epoch').uint(keyEpochs.rootEpoch).text('app_epoch').uint(keyEpochs.appEpoch);
   const payloads: readonly (readonly [oid: string, content: Uint8Array | null])[] = [
     [DSTACK_OID.appId, appId],
     [DSTACK_OID.appInfo, appInfo === null ? null : encodeAppInfo(appInfo)],
     [DSTACK_OID.specialUsage, specialUsage === null ? null : Buffer.from(specialUsage, 'utf8')],
     [DSTACK_OID.attestation, attestation],
-    [DSTACK_OID.keyEpochs, epochs?.finish() ?? null],
+    [DSTACK_OID.appEpoch, appEpoch === undefined ? null : uint32(appEpoch)],
     [DSTACK_OID.rootList, roots === undefined ? null : encodeRootList(roots)],
     [DSTACK_OID.proof, proof],
   ];

@@ -6,7 +6,7 @@ export const DSTACK_OID = {
   specialUsage: '1.3.6.1.4.1.62397.1.4',
   attestation: '1.3.6.1.4.1.62397.1.8',
   appInfo: '1.3.6.1.4.1.62397.1.9',
-  keyEpochs: '1.3.6.1.4.1.62397.1.10',
+  appEpoch: '1.3.6.1.4.1.62397.1.10',
   /** Of dstack-node alone, whose additions start at 1000. */
   rootList: '1.3.6.1.4.1.62397.1.1000',
   proof: '1.3.6.1.4.1.62397.1.1001',

@@ -92,7 +92,7 @@ export function issueAppCa(
   return { ...issuerOf(APP_CA_NAME, key), certificatePem: certificatePem(issueCertificate(ca, root)), key };
 }
 
-export interface AppLeafCertificate extends Pick<DstackExtensions, 'keyEpochs' | 'proof'> {
+export interface AppLeafCertificate extends Pick<DstackExtensions, 'appEpoch' | 'proof'> {
   readonly subject: SubjectName;
   readonly spki: Uint8Array;
   readonly subjectAltNames: readonly string[];
@@ -109,7 +109,7 @@ export interface AppLeafCertificate extends Pick<DstackExtensions, 'keyEpochs' |
 /** The certificate an app asked for, under its App CA or, without a KMS, its app root. */
 export function issueAppLeaf(leaf: AppLeafCertificate, ca: CertificateIssuer): Uint8Array {
   const { subject, spki, subjectAltNames, serverAuth, clientAuth, appId, appInfo, attestation, validity } = leaf;
-  const { keyEpochs, proof } = leaf;
+  const { appEpoch, proof } = leaf;
   return issueCertificate(
     {
       subject,
@@ -117,7 +117,7 @@ export function issueAppLeaf(leaf: AppLeafCertificate, ca: CertificateIssuer): U
       validity,
       subjectAltNames,
       extendedKeyUsage: [...(serverAuth ? [PKIX_OID.serverAuth] : []), ...(clientAuth ? [PKIX_OID.clientAuth] : [])],
-      dstack: { appId, appInfo, specialUsage: SPECIAL_USAGE.appCustom, attestation, keyEpochs, proof },
+      dstack: { appId, appInfo, specialUsage: SPECIAL_USAGE.appCustom, attestation, appEpoch, proof },
     },
     ca,
   );

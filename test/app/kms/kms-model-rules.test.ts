@@ -183,14 +183,14 @@ describe('after the leak of a root', () => {
     );
   });
 
-  it('the report names a client that keeps its keys by its pin, but loses its certificates', async () => {
+  it('the report names a client that pins the leaked root, and so does not boot again', async () => {
     const world = await after({ app: 'own' }, ['prepareAfterLeak'], ['activateIfAdvised']);
-    expect(await trouble(world)).toContain('which has leaked');
+    expect(await trouble(world)).toContain('have leaked');
   });
 
   it('no link leads from the leaked root, and the new gateway does not trust it', async () => {
     const world = await after({ gateway: 'F3', app: 'F1' }, ['stay'], ...ROOT_LEAK, ['reboot', 'gateway']);
-    expect(await trouble(world), 'an application can stay to save its data').toBeNull();
+    expect(await trouble(world), 'a stay keeps nobody on a leaked root').toContain('have leaked');
     const { anchor } = running(world);
     await play(world, ['recover']);
     const ofKms = await connected({ port: world.fleet.front.port, host: hostOfRoot(1) }, null, async (kms) =>
@@ -226,9 +226,9 @@ describe('after the leak of an application', () => {
     expect(await trouble(world)).toBeNull();
   });
 
-  it('old evidence of a version that no log shows gets a certificate, but no new key', async () => {
+  it.each(['F2', 'F3'] as const)('old %s evidence of a version that no log shows gets no new key', async (app) => {
     const world = await after(
-      { app: 'F3' },
+      { app },
       ['deploy', 'app', 'same disk'],
       ['revoke', 'app'],
       ['join'],
@@ -236,7 +236,8 @@ describe('after the leak of an application', () => {
       ...APP_LEAK,
       ['allowOldVersions', 'app'],
     );
-    expect(loot(world)).toContain('KMS.SignCert of app at epochs 0/1, by a derived TLS key');
+    // Only evidence without an app epoch gets a certificate.
+    expect(loot(world).includes('KMS.SignCert of app at epochs 0/1, by a derived TLS key')).toBe(app === 'F2');
   });
 
   it('an epoch that was served before a rollback is neither served nor sealed to, until the mark covers it', async () => {
@@ -319,19 +320,6 @@ describe('after the leak of an application', () => {
     );
     expect(running(world).keys).toMatchObject({ rootEpoch: 1, appEpoch: 2 });
   });
-});
-
-it.each([
-  ['a root', ROOT_LEAK],
-  ['an application', APP_LEAK],
-])('after the leak of %s, a guest gets the old keys only once it runs on a fresh disk', async (_, leak) => {
-  const world = await after({ app: 'F2' });
-  const { keys } = running(world);
-  await play(world, ...leak, ['deploy', 'app', 'same disk']);
-  expect(await trouble(world)).toMatch(/^GetAppKey: .*leak/);
-  await play(world, ['recover']);
-  expect(await world.guest('app').keys(world.fleet.front.port, running(world), keys)).toEqual(keys);
-  expect(await problemsOf(world)).toBe('');
 });
 
 it.each<[string, Step[], number]>([

@@ -76,6 +76,7 @@ const ofLeaks = fc.oneof(
   markLeaked,
   deploy,
   inTurn(deploy, step('revoke', app)),
+  inTurn(deploy, step('hostPins', fc.constant('app'), fc.nat(1), fc.nat(1))),
   step('recover'),
   step('allowOldVersions', app),
 );

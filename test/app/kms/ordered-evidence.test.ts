@@ -13,7 +13,7 @@ const all = (outcome: unknown) => ({ ...keys(outcome), IssueSvid: outcome, Issue
 const saying = (text: string) => expect.stringContaining(text);
 const NO_PROOF = saying('needs a proof');
 const WRONG_PROOF = saying('is not one for this evidence');
-const LEAKED = saying('which have leaked');
+const LEAKED = saying('have leaked');
 const CLIENT = { usage_client_auth: true };
 
 describe.each(['tdx', 'gcp-tdx', 'nitro-tpm', 'nitro-enclave'] as const)('on %s', (platform) => {
@@ -49,6 +49,12 @@ describe.each(['tdx', 'gcp-tdx', 'nitro-tpm', 'nitro-enclave'] as const)('on %s'
     running.edit({ currentAppEpoch: 1 });
     expect(await running.ask('GetToken', { audience: 'vault' })).toHaveProperty('token');
     const { key: next } = await running.ask('GetKey', { path: 'a', app_epoch: 1 });
+    await running.startAgent();
+    // The boot has measured its app epoch. An enclave keeps no events, so each start of its agent is a boot.
+    expect(await running.ask('GetKey', { path: 'a' })).toMatchObject({
+      key: platform === 'nitro-enclave' ? next : key,
+    });
+    running.reboot();
     await running.startAgent();
     expect(await running.ask('GetKey', { path: 'a' })).toMatchObject({ key: next, app_epoch: 1 });
     expect(await running.ask('GetKey', { path: 'a', app_epoch: 0 })).toMatchObject({ key });
@@ -115,7 +121,7 @@ it("a client's key works to the last second of its certificate", async () => {
   expect(await at(NOW + 61)).toEqual(keys(saying('has ended with its certificate')));
 });
 
-it('a proof of a leaked app epoch gets only leaked keys, and a new boot gets the others', async () => {
+it('a proof of a leaked app epoch gets nothing, and a later one gets everything', async () => {
   const running = await RunningApplication.start('nitro-enclave');
   const [proofKey, identity] = [await running.proofKey(), await running.certificate(CLIENT)];
   running.edit({ currentAppEpoch: 1 });
@@ -127,13 +133,13 @@ it('a proof of a leaked app epoch gets only leaked keys, and a new boot gets the
   expect(await running.released({ proofKey, isBound: true })).toEqual(all(LEAKED));
   expect(await running.released({ identity, isBound: true })).toEqual(keys(LEAKED));
   const forEpochs = (epochs: object) => running.released({ identity, epochs });
-  expect(await forEpochs({ root_epoch: 0, app_epoch: 0 })).toEqual(keys('released'));
+  expect(await forEpochs({ root_epoch: 0, app_epoch: 0 })).toEqual(keys(LEAKED));
   expect(await forEpochs({ root_epoch: 0, app_epoch: 1 })).toEqual(keys(LEAKED));
   expect(await forEpochs({ root_epoch: 1, app_epoch: 0 })).toEqual(keys(LEAKED));
   expect(await running.released({ proofKey: later })).toEqual(all('released'));
 });
 
-it('a proof of a leaked root gets nothing later, once the root after the leak is current', async () => {
+it('a proof of a leaked root gets nothing, once the root after the leak is current', async () => {
   const running = await RunningApplication.start('tdx');
   const { kms } = running;
   const proofKey = await running.proofKey();
@@ -151,7 +157,7 @@ it('a proof of a leaked root gets nothing later, once the root after the leak is
   const { machine: evidence } = running;
   expect(await running.released({ evidence, proofKey })).toEqual(all(LEAKED));
   const epochs = { root_epoch: 0, app_epoch: 0 };
-  expect(await running.released({ evidence, proofKey, epochs })).toEqual({ ...all(LEAKED), ...keys('released') });
+  expect(await running.released({ evidence, proofKey, epochs })).toEqual(all(LEAKED));
   expect(await running.released({ evidence, proofKey: running.derivedProofKey(1) })).toEqual(all('released'));
 });
 

@@ -133,7 +133,8 @@ it('links no leaked root to the next one, and lets nobody seal to it', async () 
   const { cas, clientOf, handshake, sealingRoot, chainOf } = await rotated(true);
   expect(await handshake({ servername: 'root-1.kms.example', ca: cas[0] })).toEqual({ root: 1, isTrusted: false });
   expect(await chainOf(1, 'dstack-gateway')).toEqual({ under: [1], last: 1, length: 3 });
-  expect(await chainOf(0, 'dstack-gateway')).toEqual({ under: [0], last: 0, length: 3 });
+  for (const subject of ['dstack-gateway', 'web']) await expect(chainOf(0, subject)).rejects.toThrow('leaked');
+  await expect(clientOf(0).getAppKey('')).rejects.toThrow('have leaked');
   await expect(sealingRoot(0)).rejects.toThrow('has leaked');
   expect(await sealingRoot(1)).toBe(1);
   const bundle = await clientOf(1).getIdentityBundle(AbortSignal.timeout(30_000));

@@ -13,24 +13,29 @@ const KMS = { kind: 'kms', url: 'u', pubkey: Uint8Array.of(1), tmpCaKey: '', tmp
 const USUAL = { logged: BOOTING, keyProvider: KMS, isFetched: false, measuresProvisioning: false, stores: true };
 
 it.each([
-  ['fetched keys', { isFetched: true }, ['os-image-hash', 'key-provider', 'system-ready'], true],
+  ['fetched keys', { isFetched: true }, ['os-image-hash', 'key-provider', 'app-epoch', 'system-ready'], true],
   [
     'fetched keys after a boot flow',
     { isFetched: true, logged: ['app-id', 'system-ready'] },
-    ['os-image-hash', 'key-provider', 'system-ready'],
+    ['os-image-hash', 'key-provider', 'app-epoch', 'system-ready'],
     true,
   ],
   [
     'fetched keys without a file',
     { isFetched: true, stores: false },
-    ['os-image-hash', 'key-provider', 'system-ready'],
+    ['os-image-hash', 'key-provider', 'app-epoch', 'system-ready'],
     false,
   ],
   ['a keys file', {}, ['system-ready'], true],
   ['a keys file after a boot flow', { logged: ['app-id', 'system-ready'] }, [], false],
   ['a keys file on a machine that names no application', { logged: [] }, [], false],
   ['keys of no KMS', { keyProvider: { kind: 'none', key: '' } }, [], false],
-  ['a simulated machine', { measuresProvisioning: true, logged: [] }, ['key-provider', 'system-ready'], false],
+  [
+    'a simulated machine',
+    { measuresProvisioning: true, logged: [] },
+    ['key-provider', 'app-epoch', 'system-ready'],
+    false,
+  ],
 ])('with %s, it measures and stores what the boot lacks', async (_, change, measured, isStored) => {
   const { logged, keyProvider, isFetched, measuresProvisioning, stores } = { ...USUAL, ...change };
   const { path } = agentDirectory();

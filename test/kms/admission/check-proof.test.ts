@@ -139,13 +139,13 @@ it('does not take a proof that it has just accepted as one of another applicatio
 
 it.each([
   ['before the root after the leak is current', 1, undefined, [0, 0], [1, 5], 'accepted'],
-  ['of a leaked root, for itself', 2, undefined, [1, 1], [1, 1], 'accepted'],
-  ['of a leaked root, for earlier keys', 2, undefined, [1, 1], [0, 0], 'accepted'],
+  ['of a leaked root, for itself', 2, undefined, [1, 1], [1, 1], 'KEYS_LEAKED'],
+  ['of a leaked root, for earlier keys', 2, undefined, [1, 1], [0, 0], 'KEYS_LEAKED'],
   ['of a leaked root, for the next', 2, undefined, [1, 1], [2, 1], 'KEYS_LEAKED'],
   ['of a leaked root, for a later leaked one', 3, undefined, [0, 1], [1, 0], 'KEYS_LEAKED'],
   ['of a leaked root, for a later app epoch', 2, undefined, [1, 1], [1, 2], 'KEYS_LEAKED'],
   ['of the root after the leak', 3, undefined, [2, 0], [3, 1], 'accepted'],
-  ['of a leaked app epoch, for itself', 0, 1, [0, 1], [0, 1], 'accepted'],
+  ['of a leaked app epoch, for itself', 0, 1, [0, 1], [0, 1], 'KEYS_LEAKED'],
   ['of a leaked app epoch, for the next', 0, 1, [0, 1], [0, 2], 'KEYS_LEAKED'],
   ['of the first leaked app epoch, for the next', 0, 0, [0, 0], [0, 1], 'KEYS_LEAKED'],
   ['of the app epoch after the leak', 0, 1, [0, 2], [0, 3], 'accepted'],

@@ -1,11 +1,11 @@
-// The root of a request that names none. `grant-epochs.test.ts` has the refusals after a leak.
+// The root of a request that names none. `compromised-keys.test.ts` has the refusals after a leak.
 import { expect, it } from 'vitest';
 import type { Authorization } from '../../../src/kms/authorization/app-authorizer.js';
 import { type EpochRequest, grantEpochs, type GrantRules } from '../../../src/kms/epochs/grant-epochs.js';
 import { Keyring } from '../../../src/kms/keys/keyring.js';
 import { MACHINE } from '../../support/chain/machines.js';
-import { tdx, verified } from '../../support/kms/callers.js';
-import { afterLeakAt, registryOf, rootsOf } from '../../support/kms/held-roots.js';
+import { outcomeOf, tdx, verified } from '../../support/kms/callers.js';
+import { registryOf, rootsOf } from '../../support/kms/held-roots.js';
 import { refusedWith } from '../../support/refused-with.js';
 
 const machine = await verified(tdx());
@@ -50,11 +50,10 @@ it('a stay on a root that the KMS has left gets no keys, and still gets certific
   expect(grant({ shownRoot: 2, operation: 'app_get_cert' }, { appRootEpoch: 1 }, rules).rootEpoch).toBe(2);
 });
 
-it("a gateway's certificate is of the newest root before the next leak", () => {
+it("a gateway's certificate is of the current root", () => {
   const request = { operation: 'app_get_cert', subject: 'dstack-gateway', shownRoot: 0 } as const;
   const stay = { appRootEpoch: 0 };
   expect(grant(request, stay).rootEpoch).toBe(3);
-  expect(grant(request, stay, { keyring: new Keyring(afterLeakAt('ABCD', 2), 3) }).rootEpoch).toBe(1);
   expect(grant(request, { ...stay, gatewayAppId: '' }).rootEpoch).toBe(0);
   expect(grant({ ...request, subject: 'dstack-guest-agent' }, stay).rootEpoch).toBe(0);
 });
@@ -67,4 +66,14 @@ it("a caller that may replay the KMS's own evidence gets a later root only on a 
   expect(asked).toEqual([true, false]);
   expect(grant({ sessionBound: true }, {}, rules).rootEpoch).toBe(3);
   expect(grant({ epochs: { rootEpoch: 0 } }, {}, rules).rootEpoch).toBe(0);
+});
+
+it.each<[Partial<EpochRequest>, string]>([
+  [{ epochs: { rootEpoch: 3, appEpoch: 5 } }, 'accepted'],
+  [{ epochs: { rootEpoch: 4 } }, 'ServiceError INVALID_ARGUMENT'],
+  [{ epochs: { appEpoch: 6 } }, 'ServiceError INVALID_ARGUMENT'],
+  [{ epochs: { appEpoch: 6 }, operation: 'app_get_cert' }, 'PolicyError EPOCH_NOT_HELD'],
+  [{ isForBoot: true, shownRoot: 1 }, 'AppraisalError ROOT_NOT_SHOWN'],
+])('at root epoch 3 and app epoch 5, a request with %j is %s', async (request, expected) => {
+  expect(await outcomeOf(async () => grant(request, {}))).toBe(expected);
 });

@@ -1,12 +1,13 @@
 // A KMS with default settings, and an application whose agent has fetched its keys on a machine that outlives the agent.
 import { randomBytes } from 'node:crypto';
-import { mkdirSync, readFileSync } from 'node:fs';
+import { mkdirSync, readFileSync, rmSync, writeFileSync } from 'node:fs';
 import { dirname, join } from 'node:path';
 import { createGuestAgentApp, type GuestAgentApp } from '../../../src/app/agent/guest-agent.js';
 import { bootInfo } from '../../../src/attestation/evidence/boot-info.js';
 import type { EvidenceSource } from '../../../src/attestation/evidence/evidence-source.js';
 import { decodeAttestation } from '../../../src/attestation/wire/decode.js';
 import { noGpus } from '../../../src/attester/gpu/no-gpus.js';
+import { sparePort } from '../../../src/cli/dev/free-port.js';
 import { proveWith } from '../../../src/client/prove.js';
 import { makeClientCertificate } from '../../../src/client/temp-ca-certificate.js';
 import { PROOF_KEY_NAME, type ProofKey } from '../../../src/lib/crypto/key-proof.js';
@@ -29,7 +30,7 @@ import { verifier } from './rotation.js';
 export class RunningApplication {
   /** Stands for the hardware, and changes with `reboot`. */
   machine: EvidenceSource;
-  readonly app: TestApp;
+  app: TestApp;
   readonly kms: Replica;
   readonly files: AgentDirectory;
   readonly #platform: MachineName;
@@ -52,7 +53,7 @@ export class RunningApplication {
     core: object = {},
     proofKeyFile = 'proof-key.json',
   ): Promise<RunningApplication> {
-    const kms = new Replica();
+    const kms = new Replica({ port: await sparePort() });
     kms.core = { ...everyPlatform(kms.workspace), identity: { issuer: 'https://issuer.example' }, ...core };
     kms.policy = '{}';
     await kms.start();
@@ -98,8 +99,20 @@ export class RunningApplication {
     await this.#agent.start();
   }
 
-  reboot(): void {
-    this.machine = machineNamed(this.#platform, this.app);
+  /** @param launch the host's pin, which only SEV-SNP has here */
+  reboot(launch: { readonly appEpoch?: number } = {}): void {
+    rmSync(this.#proofKeyFile, { force: true });
+    this.machine = machineNamed(this.#platform, { ...this.app, ...launch });
+  }
+
+  /** Allows a new version with this root pin in place of the old one, and boots its machine up to the request for keys. */
+  async upgrade(pin: string): Promise<void> {
+    const file = this.path('app-compose.json');
+    const text = JSON.stringify({ ...JSON.parse(readFileSync(file, 'utf8')), name: 'repaired', key_provider_id: pin });
+    writeFileSync(file, text);
+    this.app = { ...testApp(text), appId: this.app.appId };
+    this.reboot();
+    this.edit({ composeHashes: [bootInfo(await verified(this.machine), { view: 'runtime' }).composeHash] });
   }
 
   /** A call on the guest socket. */

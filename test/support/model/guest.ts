@@ -1,4 +1,5 @@
 // One deployed version of an application, booted as upstream's flows do it (notes/epochs.md sections 6.2, 13 and 14).
+import type { EpochOptions } from '../../../src/client/key-epochs.js';
 import type { KmsClient } from '../../../src/client/kms-client.js';
 import { type ProofKey, proofKeyOf } from '../../../src/lib/crypto/key-proof.js';
 import { p256KeyFromPem } from '../../../src/lib/crypto/p256-pem.js';
@@ -16,8 +17,9 @@ import { appIdOf, Machine, type Subject } from './machine.js';
 /**
  * - `F1`, before dstack 0.6.4, takes its anchor from GetTempCaCert, and knows no epochs.
  * - `F2` is the same with epochs: it opens its disk and its env file with the keys that they record.
- * - `F3`, since 0.6.4, is like F2 but takes its anchor from the answer of GetAppKey.
- * - `own` uses our client. Once it runs, it copies its data from the old keys to the new ones.
+ * - `F3` is like F2 but takes its anchor from the answer of GetAppKey. As since 0.6.7, it asks for the app epoch that its
+ *   host pins, and measures the one that it got. Its Compose file allows the conversion of its disk.
+ * - `own` uses our client, and treats the app epoch like F3. Once it runs, it copies its data from the old keys to the new ones.
  *
  * Only `own` makes proofs. The entries of the others waive them, as an owner must for a rotation.
  */
@@ -99,22 +101,26 @@ export class Guest {
     return { ...epochsIn(answer), sealedTo: String(answer['public_key']) };
   }
 
-  /** Changes nothing, so it also tells whether a boot would work. @throws Stopped */
-  async boot(port: number): Promise<Instance> {
+  /**
+   * Changes nothing, so it also tells whether a boot would work.
+   * @param pinned the app epoch that the host pins
+   * @throws Stopped
+   */
+  async boot(port: number, pinned?: number): Promise<Instance> {
     const { flow, pin } = this.deployment;
-    const { anchor, keys, gatewayAppId } = await this.#bootKeys(port);
+    const { anchor, keys, gatewayAppId } = await this.#bootKeys(port, pinned);
     demand(pin === null || pin === hex(anchor.spki), 'the key provider is not the pinned one');
     const { rootEpoch, appEpoch } = keys;
     const keysOf = async (recorded: Epochs, stage: string): Promise<Keys> => {
       if (flow === 'F1' || (recorded.rootEpoch === rootEpoch && recorded.appEpoch === appEpoch)) return keys;
       demand(recorded.rootEpoch <= rootEpoch && recorded.appEpoch <= appEpoch, 'a recorded epoch is in the future');
-      return this.keys(port, { anchor, keys, machine: this.#machine(anchor, stage) }, recorded);
+      return this.keys(port, { anchor, keys, machine: this.#machine(anchor, stage, appEpoch) }, recorded);
     };
     const sealingKey = ({ env, sealedEnv }: Keys): string =>
       hex(x25519PublicKey(Buffer.from(flow === 'F1' ? env : sealedEnv, 'hex')));
 
     const { disk, env } = this.files;
-    const opensAfter = flow === 'own' ? 'system-ready' : 'key-provider';
+    const opensAfter = flow === 'own' ? 'system-ready' : 'storage-fs';
     demand(disk === null || (await keysOf(disk, opensAfter)).disk === disk.slot, 'the disk does not open');
     demand(
       env === null || sealingKey(await keysOf(env, 'system-ready')) === env.sealedTo,
@@ -126,7 +132,7 @@ export class Guest {
       disk: { rootEpoch, appEpoch, slot: keys.disk, volume },
       env: env && { rootEpoch, appEpoch, sealedTo: sealingKey(keys) },
     };
-    return { anchor, keys, gatewayAppId, files, machine: this.#machine(anchor, 'system-ready') };
+    return { anchor, keys, gatewayAppId, files, machine: this.#machine(anchor, 'system-ready', appEpoch) };
   }
 
   /** The keys of given epochs, for a machine that has measured its key provider. */
@@ -151,7 +157,7 @@ export class Guest {
     return chain.map(certificateOf);
   }
 
-  async #bootKeys(port: number): Promise<Pick<Instance, 'anchor' | 'keys' | 'gatewayAppId'>> {
+  async #bootKeys(port: number, appEpoch?: number): Promise<Pick<Instance, 'anchor' | 'keys' | 'gatewayAppId'>> {
     const { flow, host } = this.deployment;
     const machine = this.#machine(null, 'boot-mr-done');
     const read = (anchor: Certificate, answer: Record<string, unknown>) => ({
@@ -159,11 +165,14 @@ export class Guest {
       keys: keysIn(answer),
       gatewayAppId: String(answer['gateway_app_id']),
     });
-    if (flow === 'own') return this.#ownKeys(port, machine, {});
+    if (flow === 'own') return this.#ownKeys(port, machine, { appEpoch });
     if (flow === 'F3')
       return connected({ port, host }, (await machine.credential()).tls().context, async (kms) => {
         const leaf = kms.shown().slice(0, 1);
-        const answer = await kms.get('GetAppKey', { api_version: 1 });
+        const answer = await kms.get('GetAppKey', {
+          api_version: 1,
+          ...(appEpoch !== undefined && { app_epoch: appEpoch }),
+        });
         const anchor = certificateOf(answer['ca_cert']);
         demand(leadsTo(leaf, anchor), 'the CA in the answer has not signed the certificate of the KMS');
         return read(anchor, answer);
@@ -188,7 +197,7 @@ export class Guest {
     });
   }
 
-  async #ownKeys(port: number, machine: Machine, epochs: Partial<Epochs>, proofKey?: ProofKey) {
+  async #ownKeys(port: number, machine: Machine, epochs: EpochOptions, proofKey?: ProofKey) {
     const got = await this.#own(port, machine, (client) => client.getAppKey('', epochs), proofKey);
     const { rootEpoch = 0, appEpoch = 0, sealedEnvKey = new Uint8Array(), gatewayAppId } = got;
     const secrets = { disk: hex(got.diskCryptKey), k256: hex(got.k256Key), env: hex(got.envCryptKey) };
@@ -208,11 +217,12 @@ export class Guest {
     });
   }
 
-  #machine(anchor: Certificate | null, until: string): Machine {
-    const { app, composeHash } = this.deployment;
+  #machine(anchor: Certificate | null, until: string, appEpoch?: number): Machine {
+    const { app, composeHash, flow } = this.deployment;
+    const measured = flow === 'F3' || flow === 'own' ? appEpoch : undefined;
     const provider = anchor && ({ name: 'kms', id: hex(anchor.spki) } as const);
-    const name = `${until} ${provider?.id}`;
-    const machine = this.#machines.get(name) ?? new Machine(app, composeHash, provider, until);
+    const name = `${until} ${provider?.id} ${measured}`;
+    const machine = this.#machines.get(name) ?? new Machine(app, composeHash, provider, until, measured);
     this.#machines.set(name, machine);
     return machine;
   }

@@ -66,10 +66,19 @@ export class Machine {
   readonly evidence: EvidenceSource;
   #credential: Promise<Credential> | undefined;
 
-  /** @param until the last event that it has measured */
-  constructor(app: string, composeHash: string, keyProvider: DevelopmentApp['keyProvider'], until = 'system-ready') {
+  /**
+   * @param until the last event that it has measured
+   * @param appEpoch missing for a flow that measures none
+   */
+  constructor(
+    app: string,
+    composeHash: string,
+    keyProvider: DevelopmentApp['keyProvider'],
+    until = 'system-ready',
+    appEpoch?: number,
+  ) {
     const version = { appId: testApp(app).appId, composeHash: Buffer.from(composeHash, 'hex') };
-    const all = bootEvents({ ...version, instanceId: INSTANCE_ID, keyProvider, storageFs: 'zfs' }, 1);
+    const all = bootEvents({ ...version, instanceId: INSTANCE_ID, keyProvider, appEpoch, storageFs: 'zfs' }, 1);
     const events = keyProvider === null ? all : all.slice(0, all.findIndex(({ event }) => event === until) + 1);
     this.app = app;
     this.composeHash = composeHash;

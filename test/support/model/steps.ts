@@ -1,4 +1,4 @@
-// What operators, owners, accidents and the thief do. Every step may be refused.
+// What operators, owners, hosts, accidents and the thief do. Every step may be refused.
 // A number names a replica. `reader` is the one replica that gets a new policy file, or null for all.
 import { setImmediate as turn } from 'node:timers/promises';
 import { expect } from 'vitest';
@@ -189,6 +189,11 @@ const LEAKS = {
     edit(world, app, () => ({ currentAppEpoch: appEpoch + 1, composeHashes: [], leak }), reader);
   }),
   deploy: unadvised(deploy),
+  /** The host boots the newest version on an empty disk without its secrets, at an address and an app epoch of its choice. */
+  hostPins: unadvised(async (world, app: string, rootEpoch: number, appEpoch: number) => {
+    await world.boot(new Guest({ ...world.guest(app).deployment, host: hostOfRoot(rootEpoch) }), appEpoch);
+    world.count("boot under a host's pin");
+  }),
   /** The end of both procedures: new versions on fresh disks, the gateway first. That works whatever came before. */
   recover: unadvised(async (world) => {
     const apps = [...world.guests.keys()].toSorted((a, b) => Number(b === 'gateway') - Number(a === 'gateway'));

@@ -67,10 +67,10 @@ export class World {
   }
 
   /** @throws Stopped, and the guest is down or has no certificate */
-  async boot(guest: Guest): Promise<void> {
+  async boot(guest: Guest, pinnedAppEpoch?: number): Promise<void> {
     guest.running = null;
     const { port, rules } = this.fleet.front;
-    const instance = await guest.boot(port);
+    const instance = await guest.boot(port, pinnedAppEpoch);
     const { files, keys, machine } = instance;
     guest.running = { ...instance, chain: null };
     guest.files = files;
@@ -78,6 +78,10 @@ export class World {
     files.disk.volume.stored.add(machine);
     const roots = rootsUpTo(rules, keys.rootEpoch);
     expect(hex(instance.anchor.spki), 'a guest measures the root of its keys').toBe(roots.at(-1));
+    const isCompromised =
+      keys.appEpoch <= (rules.apps[machine.app]?.leak?.appEpoch ?? -1) ||
+      rootsUpTo(rules, rules.rootEpoch).some((root, epoch) => epoch > keys.rootEpoch && this.marks.has(root));
+    expect(isCompromised, 'no guest boots under keys that its KMS knows to be compromised').toBe(false);
     this.#instances.set(guest.running, { app: machine.app, appEpoch: keys.appEpoch, roots });
     if (machine.app === 'gateway') this.gatewayStartedAt = rules.rootEpoch;
     await this.renew(guest);

@@ -116,7 +116,7 @@ describe('a KMS on the key directory of an existing one', () => {
  */
 function withConstraints(fields: Fields, at: number): Fields {
   // The recording is older than the epochs of notes/epochs.md section 7.
-  const epochs = ['1.3.6.1.4.1.62397.1.10', false, '041882aa726f6f745f65706f636800a96170705f65706f636800'] as const;
+  const epochs = ['1.3.6.1.4.1.62397.1.10', false, '040400000000'] as const;
   if (at === 0) return { ...fields, extensions: [...fields.extensions, epochs] };
   if (at !== 1) return fields;
   const extensions = [...fields.extensions];

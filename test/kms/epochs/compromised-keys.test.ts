@@ -1,7 +1,10 @@
 import { expect, it } from 'vitest';
 import type { VerifiedAttestation } from '../../../src/attestation/evidence/verified.js';
 import type { AdmissionRequest } from '../../../src/kms/admission/admit.js';
+import type { KeyEpochs } from '../../../src/kms/authorization/app-authorizer.js';
+import { assertSafeCurrentKeys } from '../../../src/kms/epochs/compromised-keys.js';
 import { grantEpochs } from '../../../src/kms/epochs/grant-epochs.js';
+import { assertNotReplayed } from '../../../src/kms/epochs/replayed-evidence.js';
 import { hasLeakMark, withLeakMark } from '../../../src/kms/keys/leak-mark.js';
 import { Keyring } from '../../../src/kms/keys/keyring.js';
 import { hex } from '../../../src/lib/encoding/hex.js';
@@ -10,7 +13,9 @@ import { app, bootOf, nitro, outcomeOf, snp, tdx, verified } from '../../support
 import { afterLeakAt, registryOf, rootOf, rootsOf } from '../../support/kms/held-roots.js';
 
 const providerOf = (letter: string) => ({ name: 'kms', id: hex(rootOf(letter).rootCaKey.spki) }) as const;
-const under = (letter: string) => ({ app: { ...bootOf(app), keyProvider: providerOf(letter) } });
+const under = (letter: string, appEpoch?: number) => ({
+  app: { ...bootOf(app), keyProvider: providerOf(letter), appEpoch },
+});
 const eventsOf = ({ attestation }: VerifiedAttestation) => attestation.stack.runtimeEvents;
 const withEvents = (machine: VerifiedAttestation, runtimeEvents: ReturnType<typeof eventsOf>) => ({
   ...machine,
@@ -30,21 +35,31 @@ const CALLERS = {
   'an AMD guest that pins root 0': await verified(snp(under('A'))),
   'an AMD guest that pins root 1': await verified(snp(under('B'))),
   'an AMD guest that only claims root 1': withEvents(await verified(snp()), eventsOf(b)),
+  'a machine of app epoch 0': await verified(tdx(under('C', 0))),
+  'a machine of app epoch 1': await verified(tdx(under('C', 1))),
+  'an AMD guest of app epoch 0': await verified(snp(under('C', 0))),
+  'an AMD guest of app epoch 1': await verified(snp(under('C', 1))),
   'an enclave': enclave,
   'an enclave that claims root 0': withEvents(enclave, eventsOf(a)),
   'an enclave that claims root 1': withEvents(enclave, eventsOf(b)),
 };
-type Row = [keyof typeof CALLERS, Partial<AdmissionRequest>, string];
+type Row = [keyof typeof CALLERS, Partial<AdmissionRequest> & { proven?: KeyEpochs }, string];
 
 const CERTIFICATE = { operation: 'app_get_cert' } as const;
 const BOUND = { sessionBound: true };
+const SAFE_PROOF = { proven: { rootEpoch: 2, appEpoch: 1 } };
 const [LEAKED, NOT_BOUND] = ['AppraisalError KEYS_LEAKED', 'AppraisalError SESSION_NOT_BOUND'];
 
 function outcome(caller: Row[0], more: Row[1], keyring: Keyring, leakedAppEpoch?: number): Promise<string> {
   const request = { verified: CALLERS[caller], vmConfig: '', view: 'runtime', operation: 'app_get_key' } as const;
   const decision = { gatewayAppId: '', epochs: registryOf('ABC', 2), leakedAppEpoch };
   const rules = { keyring, served: { oldestRootEpoch: 2 }, isOwn: () => false };
-  return outcomeOf(async () => grantEpochs({ ...request, ...more }, MACHINE, decision, rules));
+  const asked = { ...request, ...more };
+  return outcomeOf(async () => {
+    const grant = { decision, keyring, granted: grantEpochs(asked, MACHINE, decision, rules) };
+    assertSafeCurrentKeys(asked, grant, () => more.proven ?? null);
+    assertNotReplayed(asked, grant);
+  });
 }
 
 it('a certificate from early in the boot hides no leaked root that the bound machine has booted under', async () => {
@@ -72,12 +87,9 @@ it.each<Row>([
   ['a machine of root 0', { ...CERTIFICATE, ...BOUND, trustedRoot: 1 }, LEAKED],
   ['a machine of root 1', CERTIFICATE, 'accepted'],
   ['a machine of root 0', { epochs: { rootEpoch: 1 } }, LEAKED],
-  ['a machine of root 0', { epochs: { rootEpoch: 0 } }, 'accepted'],
   ['a machine of root 1', {}, 'accepted'],
-  ['a machine of root 2', { epochs: { rootEpoch: 0 } }, 'accepted'],
   ['a machine of another KMS', {}, NOT_BOUND],
   ['a machine of another KMS', BOUND, 'accepted'],
-  ['a boot flow at its disk', { epochs: { rootEpoch: 0 } }, LEAKED],
   ['a boot flow at its disk', { epochs: { rootEpoch: 1 } }, 'accepted'],
   ['an AMD guest that pins root 0', {}, LEAKED],
   ['an AMD guest that pins root 1', {}, 'accepted'],
@@ -85,7 +97,7 @@ it.each<Row>([
   ['an enclave', CERTIFICATE, NOT_BOUND],
   ['an enclave', BOUND, 'accepted'],
   ['an enclave', { ...BOUND, shownRoot: 0 }, LEAKED],
-  ['an enclave', { ...BOUND, shownRoot: 0, epochs: { rootEpoch: 0 } }, 'accepted'],
+  ['an enclave', { ...BOUND, shownRoot: 0, epochs: { rootEpoch: 0 }, ...SAFE_PROOF }, LEAKED],
   ...WITHOUT_ROOT.flatMap((caller): Row[] => [
     [caller, { ...CERTIFICATE, ...BOUND, trustedRoot: 0 }, LEAKED],
     [caller, { ...CERTIFICATE, ...BOUND }, LEAKED],
@@ -107,8 +119,12 @@ it.each<Row>([
   ['a machine of root 2', { epochs: { rootEpoch: 0, appEpoch: 1 } }, NOT_BOUND],
   ['a machine of root 2', BOUND, 'accepted'],
   ['a machine of root 2', CERTIFICATE, 'accepted'],
-  ['a machine of root 2', { epochs: { appEpoch: 0 } }, 'accepted'],
-  ['a boot flow at its disk', { epochs: { appEpoch: 0 } }, LEAKED],
+  ...(['a machine of app epoch 0', 'an AMD guest of app epoch 0'] as const).flatMap((caller): Row[] => [
+    [caller, { ...BOUND, ...SAFE_PROOF }, LEAKED],
+    [caller, { ...BOUND, ...CERTIFICATE }, LEAKED],
+  ]),
+  ['a machine of app epoch 1', BOUND, 'accepted'],
+  ['an AMD guest of app epoch 1', {}, 'accepted'],
   ['a boot flow at its disk', { epochs: { appEpoch: 1 } }, 'accepted'],
   ['a boot flow at its disk', { epochs: { rootEpoch: 1 } }, 'accepted'],
   ['an AMD guest that pins root 1', {}, 'accepted'],
@@ -116,17 +132,26 @@ it.each<Row>([
   expect(await outcome(caller, more, planned, 0)).toBe(expected);
 });
 
+const STILL_BOOTING = ['a boot flow', 'a boot flow at its disk'];
+
+it.each([
+  ['root', afterLeak, undefined, { rootEpoch: 0, appEpoch: 1 }, / root 0$/],
+  ['app', planned, 0, { rootEpoch: 2, appEpoch: 0 }, / app epoch 0$/],
+])(
+  'keys of a leaked %s epoch go only to a running machine that proves safe keys',
+  async (_, keyring, leaked, epochs, ofLeakedKeys) => {
+    for (const caller of Object.keys(CALLERS) as Row[0][]) {
+      const ask = (more: Row[1]) => outcome(caller, { ...BOUND, epochs, ...more }, keyring, leaked);
+      const isAllowed = !STILL_BOOTING.includes(caller) && !ofLeakedKeys.test(caller);
+      expect(await ask(SAFE_PROOF), caller).toBe(isAllowed ? 'accepted' : LEAKED);
+      for (const more of [{}, { proven: epochs }, { ...SAFE_PROOF, ...CERTIFICATE }])
+        expect(await ask(more), caller).toBe(LEAKED);
+    }
+  },
+);
+
 it('the mark of a leak is that of the specification', () => {
   const scalar = withLeakMark(Buffer.alloc(32, 0x44));
   expect(hex(scalar)).toBe(`${'44'.repeat(24)}56abf5200e917c10`);
   expect([hasLeakMark(scalar), hasLeakMark(Buffer.alloc(32, 0x44))]).toEqual([true, false]);
-});
-
-it.each<[Row[1], string]>([
-  [{ epochs: { rootEpoch: 2, appEpoch: 2 } }, 'accepted'],
-  [{ epochs: { rootEpoch: 3 } }, 'ServiceError INVALID_ARGUMENT'],
-  [{ epochs: { appEpoch: 3 } }, 'ServiceError INVALID_ARGUMENT'],
-  [{ isForBoot: true, shownRoot: 1 }, 'AppraisalError ROOT_NOT_SHOWN'],
-])('while both current epochs are 2, a boot flow with %j is %s', async (more, expected) => {
-  expect(await outcome('a boot flow', more, planned)).toBe(expected);
 });
