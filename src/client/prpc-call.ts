@@ -1,5 +1,6 @@
 import type { TLSSocket } from 'node:tls';
 import { KmsClientError } from '../lib/errors/kms-client-error.js';
+import type { ServiceCode } from '../lib/errors/service-error.js';
 import { BodyTooLarge } from '../http/client/bounded-body.js';
 import { readPrpcResponse } from '../http/client/prpc-response.js';
 import { requestOver, type UnpooledResponse } from '../http/client/unpooled.js';
@@ -9,6 +10,13 @@ import { traceHeaders } from '../lib/log/trace.js';
 const MAX_RESPONSE_BYTES = 4 * 1024 * 1024;
 /** Characters of a refusal that are kept. */
 const MAX_ERROR_TEXT = 2048;
+
+/** Upstream's KMS sends no codes, and since 0.6.9 tells these causes by the status (spec/api.md section 2.3). */
+const CODE_OF_STATUS: Readonly<Record<number, ServiceCode>> = {
+  403: 'MEASUREMENT_NOT_FOUND',
+  422: 'UNAUTHORIZED',
+  503: 'NOT_READY',
+};
 
 /** The KMS refuses the call because its session is not bound. */
 export class BindingDemanded extends KmsClientError {
@@ -46,7 +54,9 @@ export async function prpcCall(call: PrpcCall): Promise<Readonly<Record<string, 
     if (error !== null) {
       const text = `Request failed with status=${status}, error=${error.slice(0, MAX_ERROR_TEXT)}`;
       const isUnbound = fields?.['reason'] === 'SESSION_NOT_BOUND';
-      throw new (isUnbound ? BindingDemanded : KmsClientError)('KMS_REFUSED', text, { kmsCode: code });
+      throw new (isUnbound ? BindingDemanded : KmsClientError)('KMS_REFUSED', text, {
+        kmsCode: code ?? CODE_OF_STATUS[status] ?? null,
+      });
     }
     if (status === 401)
       throw new KmsClientError('KMS_REFUSED', `${call.host} ${call.token ? 'refused the' : 'needs an'} admin token`, {

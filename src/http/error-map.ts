@@ -28,7 +28,7 @@ export interface WireError {
   /** Names a cause that a client acts on, and that `code` does not tell. */
   readonly reason?: 'SESSION_NOT_BOUND' | 'NO_LOOKUPS' | undefined;
   readonly connectCode: ConnectCode;
-  /** Status over Connect and on plain URLs; the prpc door always answers 400. */
+  /** Status over Connect and on plain URLs; prpc has the statuses of its mount. */
   readonly httpStatus: number;
 }
 

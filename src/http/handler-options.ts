@@ -7,9 +7,12 @@ import type { Audit } from './audit-record.js';
 import type { BrowserRules } from './browser-door.js';
 import type { MethodBinding } from './method.js';
 import type { OpenapiDocument } from './rest/openapi-url.js';
+import type { WireError } from './error-map.js';
 import type { PlainRoute } from './rest/plain-route.js';
 import type { ScopeRules } from './scope-gate.js';
 import type { StreamBinding } from './server-stream.js';
+
+export type StatusByCause = (error: unknown, wire: WireError) => number;
 
 /** Where prpc is mounted on a listener (notes/prpc.md section 1). */
 export interface PrpcMount {
@@ -21,6 +24,8 @@ export interface PrpcMount {
   readonly service: DescService;
   /** HTTP statuses of failed calls by code (default 400 for all of them). */
   readonly statuses?: Partial<Readonly<Record<ServiceCode, number>>>;
+  /** By the name of a method whose statuses depend on the cause of a failure. `statuses` comes first. */
+  readonly statusByCause?: Readonly<Record<string, StatusByCause>>;
   /** Methods of the service that this path does not have. */
   readonly absent?: readonly string[];
   /** Methods that were removed, with the text of their refusal. */

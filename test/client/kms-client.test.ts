@@ -174,6 +174,16 @@ describe('createKmsClient', () => {
     }
   });
 
+  it.each([
+    [403, 'MEASUREMENT_NOT_FOUND'],
+    [422, 'UNAUTHORIZED'],
+    [503, 'NOT_READY'],
+    [400, null],
+  ])("takes status %i of upstream's KMS for the code %s", async (status, kmsCode) => {
+    const { client } = await start({ answers: { GetAppKey: { status, body: '{"error":"no"}' } } });
+    await expect(client.getAppKey('')).rejects.toMatchObject({ code: 'KMS_REFUSED', kmsCode });
+  });
+
   it('passes the refusal of the KMS on with its code', async () => {
     const { client } = await start({
       answers: { GetKey: { status: 400, body: '{"error":"Boot denied: no","code":"MEASUREMENT_NOT_FOUND"}' } },

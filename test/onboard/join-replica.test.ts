@@ -143,7 +143,7 @@ describe('a KMS refuses to join, and keeps nothing,', () => {
         return { replica, request: { source_url: source.url } };
       },
       'UNAUTHORIZED',
-      /^Failed to onboard: Request failed with status=400/,
+      /^Failed to onboard: Request failed with status=503/,
     ],
     [
       'a source without evidence',

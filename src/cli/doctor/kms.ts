@@ -180,7 +180,7 @@ function unwanted(status: number, body: Uint8Array): KmsClientError {
   // Nothing vouches for this text, and it goes to a terminal.
   const reason = json['error'].slice(0, MAX_REASON).replaceAll(/\p{C}/gu, ' ');
   // The call needs no credentials, so UNAUTHORIZED is about the KMS's own platform.
-  const isOwnFault = json['code'] === 'INTERNAL_ERROR' || json['code'] === 'UNAUTHORIZED';
+  const isOwnFault = status === 503 || json['code'] === 'INTERNAL_ERROR' || json['code'] === 'UNAUTHORIZED';
   return new (isOwnFault ? KmsRefusal : KmsClientError)(code, `${says}: ${reason}`);
 }
 

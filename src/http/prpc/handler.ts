@@ -3,7 +3,7 @@ import { invalidArgument, type ServiceCode, ServiceError } from '../../lib/error
 import { type BodyLimits, NO_BODY, readBody } from '../body.js';
 import type { Call } from '../call.js';
 import { type Exchange, headerValue, type ProtocolHandler } from '../exchange.js';
-import type { HandlerOptions } from '../handler-options.js';
+import type { HandlerOptions, StatusByCause } from '../handler-options.js';
 import type { RouteHints } from '../hints/route-hints.js';
 import { encodeOnce } from '../large-answers.js';
 import type { Pipeline } from '../pipeline.js';
@@ -43,7 +43,7 @@ export function prpcHandler(
   for (const { entries } of [...tables.values()].toReversed())
     for (const [name, entry] of entries) qualified.set(`${entry.method.parent.name}.${name}`, entry);
 
-  function failure(exchange: Exchange, call: Call, statuses: PrpcStatuses) {
+  function failure(exchange: Exchange, call: Call, statuses: PrpcStatuses, byCause?: StatusByCause) {
     return (error: unknown, encoding: PrpcEncoding, hint?: string): void => {
       const wire = pipeline.settle(call, error);
       if (wire === null) return;
@@ -52,7 +52,7 @@ export function prpcHandler(
         encoding === 'json'
           ? encodePrpcErrorJson(message, code, hint, kmsCode, reason)
           : encodePrpcErrorBinary(message, binaryCode(code), hint, kmsCode, reason);
-      responder.send(exchange, statuses[code] ?? 400, CONTENT_TYPES[encoding], body);
+      responder.send(exchange, statuses[code] ?? byCause?.(error, wire) ?? 400, CONTENT_TYPES[encoding], body);
     };
   }
 
@@ -67,7 +67,7 @@ export function prpcHandler(
   function serve(exchange: Exchange, entry: PrpcEntry, verb: string, mode: PrpcMode): void {
     const { request, target } = exchange;
     const call = pipeline.open(entry.procedure, 'prpc', exchange);
-    const fail = failure(exchange, call, entry.statuses);
+    const fail = failure(exchange, call, entry.statuses, entry.statusByCause);
     if (entry.postOnly && verb !== 'POST')
       return fail(invalidArgument(`${entry.method.name} takes POST only`), mode.dispatch);
     const { fields } = entry.method.input;

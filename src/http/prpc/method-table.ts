@@ -1,6 +1,6 @@
 import type { DescMethodUnary } from '@bufbuild/protobuf';
 import { invalidArgument } from '../../lib/errors/service-error.js';
-import type { PrpcMount } from '../handler-options.js';
+import type { PrpcMount, StatusByCause } from '../handler-options.js';
 import { type MethodBinding, procedureName } from '../method.js';
 import { UnreadData } from '../unread-data.js';
 import { assertPrpcShape } from './field-shape.js';
@@ -17,6 +17,7 @@ export interface PrpcEntry {
   readonly rawBody: ((response: never) => Uint8Array) | null;
   readonly unread: UnreadData;
   readonly statuses: PrpcStatuses;
+  readonly statusByCause: StatusByCause | undefined;
 }
 
 /** A mount with its methods by name. */
@@ -43,6 +44,7 @@ export function methodTable(mount: PrpcMount, bindings: readonly MethodBinding[]
       rawBody: options.rawBody ?? null,
       unread: new UnreadData(method, options),
       statuses,
+      statusByCause: mount.statusByCause?.[method.name],
     };
     for (const name of [method.name, ...(options.prpcAliases ?? [])]) {
       if (entries.has(name))

@@ -1,12 +1,26 @@
 import { Admin } from '../../../gen/dstack/kms/v1/admin_pb.js';
 import { KMS, ReadOnly } from '../../../gen/dstack/kms/v1/kms_pb.js';
 import type { PrpcMount } from '../../http/handler-options.js';
+import { upstreamStatus } from './statuses.js';
 
-export const KMS_MOUNTS: readonly PrpcMount[] = [{ mount: '/prpc', trimPrefix: 'KMS.', service: KMS }];
+/** The methods that upstream's KMS has too. GetKey and our other methods have status 400 (spec/api.md section 2.1). */
+const statusByCause = {
+  GetAppKey: upstreamStatus,
+  GetKmsKey: upstreamStatus,
+  SignCert: upstreamStatus,
+  GetAppEnvEncryptPubKey: upstreamStatus,
+  GetSealedEnvPubKey: upstreamStatus,
+  GetMeta: upstreamStatus,
+  GetTempCaCert: upstreamStatus,
+};
+
+export const KMS_MOUNTS: readonly PrpcMount[] = [{ mount: '/prpc', trimPrefix: 'KMS.', service: KMS, statusByCause }];
 
 export const READ_ONLY_MOUNTS: readonly PrpcMount[] = [
-  { mount: '/prpc', trimPrefix: 'ReadOnly.', service: ReadOnly, statuses: { NOT_FOUND: 404 } },
+  { mount: '/prpc', trimPrefix: 'ReadOnly.', service: ReadOnly, statuses: { NOT_FOUND: 404 }, statusByCause },
 ];
 
 /** The listener of administrators. */
-export const ADMIN_MOUNTS: readonly PrpcMount[] = [{ mount: '/prpc', trimPrefix: 'Admin.', service: Admin }];
+export const ADMIN_MOUNTS: readonly PrpcMount[] = [
+  { mount: '/prpc', trimPrefix: 'Admin.', service: Admin, statusByCause },
+];

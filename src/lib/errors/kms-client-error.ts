@@ -10,7 +10,7 @@ export type KmsClientCode =
   /** The response of the KMS is malformed. */
   | 'KMS_ANSWER_INVALID';
 
-/** A call to a KMS failed. `kmsCode` is the code the KMS gave with a refusal, or null. */
+/** A call to a KMS failed. `kmsCode` is the code of the KMS's refusal, or null if neither it nor its status names one. */
 export class KmsClientError extends DstackError<KmsClientCode> {
   readonly kmsCode: string | null;
 

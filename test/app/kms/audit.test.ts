@@ -63,7 +63,7 @@ it('who got which key is in the log beside the key directory, and `dstack audit`
   const client = await attestedClient(port, machineOf(caller));
   expect((await client.call('GetAppKey')).status).toBe(200);
   expect((await client.call('GetKey', { name: 'of my own' })).status).toBe(200);
-  expect((await client.call('GetKmsKey')).status).toBe(400);
+  expect((await client.call('GetKmsKey')).status).toBe(403);
   client.close();
   const directory = join(workspace.keys, 'audit');
   const [first, second, ...more] = await lastReleases(directory, 10);

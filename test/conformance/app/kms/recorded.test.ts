@@ -91,7 +91,7 @@ describe('a KMS on the key directory of an existing one', () => {
 
   it('gives its root keys to nobody under a development policy, however genuine', async () => {
     const answer = await attested.call('GetKmsKey', {});
-    expect(answer.status).toBe(400);
+    expect(answer.status).toBe(403);
     expect(answer.json()).toEqual({
       error: 'Boot denied: a development policy hands root keys to nobody',
       code: 'MEASUREMENT_NOT_FOUND',
