@@ -34,7 +34,13 @@ export function showResult({ headline, state, summary = '', notes = [], verdict 
 /** @param {EvidenceVerdict} verdict */
 function factsOf({ application, claims }) {
   const { appId, instanceId } = application ?? {};
-  const facts = { 'application id': appId, 'instance id': instanceId, 'valid until': claims['validUntil'] };
+  const epoch = typeof claims['appEpoch'] === 'number' ? String(claims['appEpoch']) : '';
+  const facts = {
+    'application id': appId,
+    'instance id': instanceId,
+    'app epoch': epoch,
+    'valid until': claims['validUntil'],
+  };
   return Object.entries(facts).flatMap(([name, value]) => (typeof value === 'string' && value ? [[name, value]] : []));
 }
 

@@ -20,7 +20,7 @@ export const GPUS = [
   },
   {
     codes: ['GPU_NOT_ATTESTED'],
-    text: 'The machine attested too few GPUs at boot, or none. Check that the compose file does not turn off `requirements.gpu_policy.attest_gpu`',
+    text: 'The machine attested too few GPUs at boot, or none. Check that the compose file does not turn off `requirements.gpu_policy.attest_gpu`. A stock OS image [cannot meet `minimumGpus`](docs/guides/gpu-attestation.md#keys-only-for-machines-with-gpus)',
   },
   {
     codes: ['GPU_VERSION_NOT_ACCEPTED'],

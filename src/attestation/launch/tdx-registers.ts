@@ -1,5 +1,5 @@
 import type { JsonFields } from '../../lib/encoding/json-fields.js';
-import { qemuVersionOf } from './qemu-version.js';
+import { QEMU_9_1, qemuVersionOf } from './qemu-version.js';
 import { registerOf, sha384 } from './sha384.js';
 import { tdHob } from './td-hob.js';
 import type { TdxImage } from './tdx-document.js';
@@ -28,7 +28,6 @@ export interface TdxMachine {
   readonly patchesKernel: boolean;
 }
 
-const SINGLE_PASS_SINCE = 9000;
 const UNPATCHED_KERNEL_SINCE = 10_002;
 const MAX_MEMORY = 2 ** 50;
 
@@ -60,7 +59,7 @@ export function tdxMachineOf(vmConfig: JsonFields): TdxMachine {
   const memorySize = vmConfig.integer('memory_size', MAX_MEMORY);
   const qemu = qemuVersionOf(vmConfig);
   // The name of the setting says the opposite of what it does.
-  const isTwoPass = vmConfig.boolean('qemu_single_pass_add_pages', qemu < SINGLE_PASS_SINCE);
+  const isTwoPass = vmConfig.boolean('qemu_single_pass_add_pages', qemu < QEMU_9_1);
   return { memorySize, mrtd: isTwoPass ? 'twoPass' : 'singlePass', patchesKernel: qemu < UNPATCHED_KERNEL_SINCE };
 }
 

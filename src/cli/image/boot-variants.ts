@@ -1,6 +1,6 @@
 // A TDX guest's measurements depend on its files, its release and its host (notes/image-measurement.md section 7).
-import type { ImageRelease } from '../../verifier/images/image-folder.js';
 import type { Launch } from './launch-events.js';
+import { isSince067, type Release, release } from './release.js';
 
 /** 0 for an empty MRCONFIGID. */
 export type ConfigIdVersion = 0 | 1 | 2 | 3;
@@ -23,25 +23,22 @@ export interface StatedBoot {
 /** Possible values, each with its conditions. */
 type Choices<T> = readonly (readonly [T, ...conditions: string[]])[];
 
-const release = (major: number, minor: number, patch: number): number => (major * 1000 + minor) * 1000 + patch;
-
-export function bootVariants(image: ImageRelease, launch: Launch, stated: StatedBoot): readonly BootVariant[] {
-  const parts = /^v?(\d{1,3})\.(\d{1,3})\.(\d{1,3})/.exec(image.version);
-  const version = parts === null ? null : release(Number(parts[1]), Number(parts[2]), Number(parts[3]));
-  const events: Choices<BootVariant['names']> =
-    stated.names === null ? eventNames(version, image, launch) : [[stated.names]];
-  const ids: Choices<ConfigIdVersion> = stated.configId === null ? configIds(version, launch) : [[stated.configId]];
+export function bootVariants(image: Release, launch: Launch, stated: StatedBoot): readonly BootVariant[] {
+  const events: Choices<BootVariant['names']> = stated.names === null ? eventNames(image, launch) : [[stated.names]];
+  const ids: Choices<ConfigIdVersion> = stated.configId === null ? configIds(image, launch) : [[stated.configId]];
   return events.flatMap(([names, ...first]) =>
     ids.map(([configId, ...second]) => ({ names, configId, conditions: [...first, ...second] })),
   );
 }
 
-function eventNames(version: number | null, image: ImageRelease, launch: Launch): Choices<BootVariant['names']> {
-  if (version === null || version < release(0, 5, 0) || version >= release(0, 7, 0)) return [[null]];
+function eventNames(image: Release, launch: Launch): Choices<BootVariant['names']> {
+  const { number: version } = image;
+  if (version === null || version < release(0, 5, 0) || image.isUntested) return [[null]];
   const is06 = version >= release(0, 6, 0);
   // Builds of many months call themselves 0.6.0. Normalized kernels came after every change of the events but the last.
   const isSettled = version > release(0, 6, 0) || (is06 && image.isKernelNormalized);
   const usesKms = launch.compose.keyProvider === 'kms';
+  const attestsGpus = is06 && launch.hasGpus && launch.compose.attestsGpus;
   const policies: Choices<boolean> =
     is06 && !isSettled
       ? [
@@ -66,12 +63,14 @@ function eventNames(version: number | null, image: ImageRelease, launch: Launch)
           'app-id',
           'compose-hash',
           ...when(measuresPolicy, 'init-script-hash', 'gpu-policy-hash'),
-          ...when(is06 && launch.hasGpus && launch.compose.attestsGpus, 'gpu-attestation'),
+          ...when(attestsGpus && !isSettled, 'gpu-attestation'),
           'instance-id',
           'boot-mr-done',
           ...when(measuresKms, 'mr-kms'),
           ...when(usesKms, 'os-image-hash'),
+          ...when(attestsGpus && isSettled, 'gpu-attestation'),
           'key-provider',
+          ...when(usesKms && isSince067(image), 'app-epoch'),
           ...when(version >= release(0, 5, 5), 'storage-fs'),
           ...when(measuresEncryption, 'storage-encrypted'),
           'system-ready',
@@ -91,7 +90,8 @@ function kmsChoices(is06: boolean, { mrKms }: Launch): Choices<boolean> {
   ];
 }
 
-function configIds(version: number | null, { compose }: Launch): Choices<ConfigIdVersion> {
+function configIds({ number: version }: Release, { compose, isEpochPinned }: Launch): Choices<ConfigIdVersion> {
+  if (isEpochPinned) return [[3]];
   if (version !== null && version < release(0, 5, 2)) return [[0]];
   if (compose.keyProviderId.length === 0) return [[1]];
   return [

@@ -1,4 +1,5 @@
 import { Command, Option } from 'commander';
+import { TESTED_UPSTREAM_TAG } from '../../lib/tested-upstream.js';
 import type { MeasureOptions } from './measure.js';
 import { printOnTerminal } from '../terminal-io.js';
 
@@ -6,6 +7,8 @@ const MORE_HELP = `
 With --compose, it also prints the values of a policy: compose_hash, app_id, mr_system and
 mr_aggregated. For a KMS, register those marked "running", and for others those marked "starting".
 A value that the inputs do not decide is "unknown", followed by each candidate with its condition.
+For an image that is newer than the tested upstream dstack ${TESTED_UPSTREAM_TAG}, these values are refused
+unless --events names what it measures.
 
 In the result of --json, \`known_measurements\` is what the file core.image.known_measurements of a
 KMS contains, and the file for \`dstack verify --known-measurements\`.
@@ -42,6 +45,8 @@ export function imageCommand(): Command {
     .option('--app-id <hex>', 'its application id, unless it is the beginning of the compose hash')
     .option('--key-provider-id <hex>', 'public key of the root of its KMS, or measurement of its local key provider')
     .option('--mr-kms <hex>', 'mr_aggregated of its KMS, which images of upstream dstack 0.5 measure')
+    .option('--app-epoch <number>', 'the app epoch of its keys from a KMS; 0 unless they were rotated')
+    .option('--pin-app-epoch', 'a TDX host pins that epoch, as `vmm-cli deploy --app-epoch` does')
     .option(
       '--events <names>',
       'run-time events that the image measures, separated by commas; by default by its release',

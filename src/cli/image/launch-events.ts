@@ -1,5 +1,6 @@
 import { type BootEventName, isBootEvent } from '../../attestation/event-log/boot-event-names.js';
 import { KEY_PROVIDERS } from '../../attestation/key-providers.js';
+import { appEpochPayload } from '../../attestation/evidence/app-epoch.js';
 import type { RuntimeEvent } from '../../attestation/evidence/attestation.js';
 import { hex } from '../../lib/encoding/hex.js';
 import { CommandError } from '../../lib/errors/command-error.js';
@@ -17,6 +18,10 @@ export interface Launch {
   /** `mr_aggregated` of the KMS that gives it its keys; null when unknown. */
   readonly mrKms: Uint8Array | null;
   readonly hasGpus: boolean;
+  /** The app epoch of its keys; null unless they are from a KMS, and the image measures their epoch. */
+  readonly appEpoch: number | null;
+  /** True if the host has pinned that epoch. On SEV-SNP it always does. */
+  readonly isEpochPinned: boolean;
 }
 
 export interface PredictedEvent extends RuntimeEvent {
@@ -53,6 +58,7 @@ function payloadsOf({
   osImageHash,
   keyProviderId,
   mrKms,
+  appEpoch,
 }: Launch): Readonly<Record<BootEventName, Payloads>> {
   const hasId = Object.values(KEY_PROVIDERS).some((one) => one.measured === compose.keyProvider && one.hasId);
   return {
@@ -72,7 +78,7 @@ function payloadsOf({
       hasId && keyProviderId.length === 0
         ? { unknown: 'running machines measure their key provider: give its id with --key-provider-id' }
         : [JSON.stringify({ name: compose.keyProvider, id: hasId ? hex(keyProviderId) : '' })],
-    'app-epoch': { unknown: 'running machines measure their app epoch' },
+    'app-epoch': [appEpochPayload(appEpoch ?? 0)],
     'storage-fs': [compose.storage],
     // "0" takes a kernel command line that turns encryption off. No value for a policy should allow that.
     'storage-encrypted': ['1'],

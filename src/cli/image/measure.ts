@@ -5,7 +5,7 @@ import { snpLaunchDigest } from '../../attestation/launch/snp-digest.js';
 import { snpMachineOf } from '../../attestation/launch/snp-document.js';
 import { assertAllowedFeatures } from '../../attestation/launch/snp-launch.js';
 import { tdxMachineOf, type TdxRegisters, tdxRegisters } from '../../attestation/launch/tdx-registers.js';
-import { hex, readHex } from '../../lib/encoding/hex.js';
+import { hex } from '../../lib/encoding/hex.js';
 import type { JsonFields } from '../../lib/encoding/json-fields.js';
 import { AppraisalError } from '../../lib/errors/appraisal-error.js';
 import { messageChain } from '../../lib/errors/base.js';
@@ -14,31 +14,20 @@ import { VerificationError } from '../../lib/errors/verification-error.js';
 import { FileError, readWholeFile } from '../../lib/files/read-file.js';
 import { ImageFolder } from '../../verifier/images/image-folder.js';
 import type { CommandResult } from '../command-result.js';
-import { readNamed } from '../run-command.js';
 import { table } from '../table.js';
-import { applicationValues, type ApplicationValues, type Candidate, type Launches } from './application-values.js';
-import { bootVariants, type ConfigIdVersion } from './boot-variants.js';
+import type { ApplicationValues, Candidate, Launches } from './application-values.js';
 import { readCompose } from './compose-file.js';
 import { withDiskFile } from './disk-file.js';
 import { hasGcpFiles, isOnlyForGcp, openGcpFolder } from './gcp-folder.js';
 import { gcpAssumptions, gcpNotes } from './gcp-notes.js';
+import { hasSecureTsc, type LaunchOptions, predictApplication } from './predict.js';
+import { releaseOf, untestedText } from './release.js';
 import { describeMachine, type MachineOptions } from './vm-config.js';
 
-export interface MeasureOptions extends MachineOptions {
+export interface MeasureOptions extends MachineOptions, LaunchOptions {
   /** By default TDX, and SEV-SNP if the image is for it; GCP if the folder has only the files for that. */
   readonly platform?: 'tdx' | 'gcp-tdx' | 'sev-snp';
   readonly compose?: string;
-  /** Hex; by default the beginning of the compose hash. */
-  readonly appId?: string;
-  /** Hex. */
-  readonly keyProviderId?: string;
-  /** Hex. */
-  readonly mrKms?: string;
-  /** Names, separated by commas; by default those of the image's release. */
-  readonly events?: string;
-  /** False where the host leaves MRCONFIGID empty. */
-  readonly configId: boolean;
-  readonly configIdVersion?: '1' | '2' | '3';
 }
 
 interface Measured extends CommandResult {
@@ -55,7 +44,6 @@ const MAX_FILE_BYTES = 2 ** 26;
 const FOR_DEVELOPMENT = 'WARNING: this is a development image, which lets the host log in. Allow it for no real keys.';
 const MAY_BE_FOR_DEVELOPMENT =
   'These files do not say whether this is a development image, which lets the host log in.';
-const CONFIG_ID_ASSUMED = 'a TDX host has not turned MRCONFIGID off (--no-config-id)';
 
 /** `dstack image measure`: what to register for an unpacked OS image, and for an application on it. */
 export async function measureImage(folder: string, options: MeasureOptions): Promise<Measured> {
@@ -113,17 +101,23 @@ async function measureGcp(folder: string, { compose }: MeasureOptions): Promise<
 }
 
 async function measure(image: ImageFolder, options: MeasureOptions): Promise<Measured> {
-  const { vmConfig, hasGpus, assumed } = await describeMachine(options);
+  const release = releaseOf(await image.release());
+  const compose =
+    options.compose === undefined ? null : readCompose(await readWholeFile(options.compose, MAX_FILE_BYTES));
+  const { vmConfig, hasGpus, assumed } = await describeMachine(options, hasSecureTsc(release, compose));
   const { tdx, snp, unknown } = await launchesOf(image, vmConfig, options);
   const launches = [tdx, snp === null ? null : { measurement: snp }]
     .filter((launch) => launch !== null)
     .map((launch) =>
       Object.fromEntries(Object.entries(launch).map(([name, value]) => [name, hex(value as Uint8Array)])),
     );
-  const values = await valuesOf({ tdx, snp }, image, hasGpus, options);
+  const predicted =
+    compose && predictApplication({ launches: { tdx, snp }, hash: image.hash, release, hasGpus }, compose, options);
+  const values = predicted?.values ?? null;
   const assumptions = [
+    ...(release.isUntested ? [`${untestedText(release)}, but it is launched in the same way`] : []),
     ...(tdx === null ? [] : assumed.tdx),
-    ...(tdx !== null && values !== null && statedConfigId(options) === null ? [CONFIG_ID_ASSUMED] : []),
+    ...(predicted?.assumptions ?? []),
     ...(snp === null ? [] : assumed.snp),
   ];
   const rows = [
@@ -186,43 +180,6 @@ async function snpDigestOf(image: ImageFolder, vmConfig: JsonFields): Promise<Ui
   // A verifier cannot see the features in a digest that is registered with it.
   assertAllowedFeatures(machine);
   return snpLaunchDigest(await image.snpImage(), machine);
-}
-
-/** null without a compose file. */
-async function valuesOf(
-  launches: Launches,
-  image: ImageFolder,
-  hasGpus: boolean,
-  options: MeasureOptions,
-): Promise<ApplicationValues | null> {
-  if (options.compose === undefined) return null;
-  const compose = readCompose(await readWholeFile(options.compose, MAX_FILE_BYTES));
-  const launch = {
-    compose,
-    hasGpus,
-    osImageHash: Buffer.from(image.hash, 'hex'),
-    appId: hexOption('--app-id', options.appId, 20) ?? compose.hash.subarray(0, 20),
-    keyProviderId: hexOption('--key-provider-id', options.keyProviderId) ?? compose.keyProviderId,
-    mrKms: hexOption('--mr-kms', options.mrKms, 32),
-  };
-  if (compose.keyProviderId.length > 0 && hex(compose.keyProviderId) !== hex(launch.keyProviderId))
-    throw new CommandError('USAGE', '--key-provider-id is not the key_provider_id that the compose file demands');
-  if (compose.keyProvider === 'sev-snp' && (launches.snp === null || options.keyProviderId))
-    throw new CommandError('USAGE', 'the key provider sev-snp needs --platform sev-snp, and has no --key-provider-id');
-  const stated = {
-    names: options.events?.split(',').map((name) => name.trim()) ?? null,
-    configId: statedConfigId(options),
-  };
-  return applicationValues(launches, launch, bootVariants(await image.release(), launch, stated));
-}
-
-function statedConfigId({ configId, configIdVersion }: MeasureOptions): ConfigIdVersion | null {
-  if (!configId) return 0;
-  return configIdVersion === undefined ? null : (Number(configIdVersion) as ConfigIdVersion);
-}
-
-function hexOption(name: string, text: string | undefined, length?: number): Uint8Array | null {
-  return text === undefined ? null : readNamed(name, () => readHex(text, length));
 }
 
 /** The values of a policy as text. */

@@ -47,7 +47,7 @@ export function tdxSystem(
 
 /** The same on SEV-SNP, where nothing is measured after the launch. */
 export function snpSystem(measurement: Uint8Array, launch: Launch): SystemMeasurements {
-  const found = inHex(snpMeasurements(measurement, hostData(launch)));
+  const found = inHex(snpMeasurements(measurement, hostData(launch, launch.appEpoch)));
   return launch.compose.hasInstanceId ? { ...found, mr_aggregated: null } : found;
 }
 
@@ -62,17 +62,17 @@ function configDigest(version: ConfigIdVersion, launch: Launch): Uint8Array {
     case 2:
       return configDigestV2({ composeHash: hash, appId: launch.appId, keyProvider, keyProviderId });
     case 3:
-      return hostData(launch);
+      return hostData(launch, launch.isEpochPinned ? launch.appEpoch : null);
   }
 }
 
-function hostData({ compose, appId, hasGpus }: Launch): Uint8Array {
+function hostData({ compose, appId, hasGpus }: Launch, appEpoch: number | null): Uint8Array {
   const { hash: composeHash, manifestVersion, initScripts, keyProvider, keyProviderId } = compose;
   const initScriptHashes = manifestVersion >= 3 ? initScripts : null;
   const instanceId = new Uint8Array();
   return mrConfigHostData(
     mrConfigText(
-      { appEpoch: null, appId, composeHash, instanceId, initScriptHashes, keyProvider, keyProviderId },
+      { appEpoch, appId, composeHash, instanceId, initScriptHashes, keyProvider, keyProviderId },
       hasGpus ? compose.gpuPolicyHash : null,
     ),
   );

@@ -1,4 +1,5 @@
 import { vmConfigFields } from '../../attestation/evidence/vm-config.js';
+import { launchFeatures } from '../../attestation/launch/snp-launch.js';
 import { parseBoundedJson } from '../../lib/encoding/json-limits.js';
 import { isJsonObject, JsonFields } from '../../lib/encoding/json-fields.js';
 import { readEnum } from '../../lib/encoding/enum.js';
@@ -29,6 +30,8 @@ const MAX_FILE_BYTES = 2 ** 26;
 const UNITS = ['', 'K', 'M', 'G', 'T'];
 const DEFAULT_QEMU = '9.1.0';
 const DEFAULT_CPU_TYPE = 'EPYC-v4';
+const NO_SECURE_TSC =
+  'an SEV-SNP guest has no Secure TSC. From upstream dstack 0.6.7 on, the VMM turns that on unless secure_time is false ("guest_features": 513 in --vm-config)';
 const MEASURED = `cpu_count memory_size qemu_version qemu_single_pass_add_pages pic pci_hole64_size hugepages numa_nodes
   num_gpus num_nvswitches num_nics num_verity_volumes extra_root_devices hotplug_off swtpm vcpus vcpu_type guest_features
   sev_snp_measurement`;
@@ -39,8 +42,15 @@ const FIELDS = `${MEASURED} ${UNMEASURED}`.split(/\s+/);
 
 const usage = (detail: string): CommandError => new CommandError('USAGE', detail);
 
-/** The machine as a VM configuration describes it. @throws CommandError USAGE; FileError */
-export async function describeMachine(options: MachineOptions): Promise<DescribedMachine> {
+/**
+ * The machine as a VM configuration describes it.
+ * @param hasSecureTsc on SEV-SNP, unless the file says otherwise; null if only the host knows
+ * @throws CommandError USAGE; FileError
+ */
+export async function describeMachine(
+  options: MachineOptions,
+  hasSecureTsc: boolean | null,
+): Promise<DescribedMachine> {
   const file = options.vmConfig === undefined ? {} : await readVmConfig(options.vmConfig);
   const cpus = options.cpus === undefined ? (file['cpu_count'] ?? file['vcpus']) : Number(options.cpus);
   const memory = options.memory === undefined ? file['memory_size'] : bytesOf(options.memory);
@@ -49,7 +59,7 @@ export async function describeMachine(options: MachineOptions): Promise<Describe
   const qemu = options.qemu ?? file['qemu_version'] ?? null;
   const cpuType = options.cpuType ?? file['vcpu_type'] ?? null;
   const fields = {
-    guest_features: 1,
+    guest_features: launchFeatures(hasSecureTsc ?? false),
     ...file,
     cpu_count: cpus,
     vcpus: cpus,
@@ -60,10 +70,13 @@ export async function describeMachine(options: MachineOptions): Promise<Describe
   const vmConfig = vmConfigFields(JSON.stringify(fields));
   return {
     vmConfig,
-    hasGpus: (file['num_gpus'] ?? null) !== null && vmConfig.integer('num_gpus', 0xffff) > 0,
+    hasGpus: vmConfig.has('num_gpus') && vmConfig.integer('num_gpus', 0xffff) > 0,
     assumed: {
       tdx: qemu === null ? [`a TDX host runs QEMU ${DEFAULT_QEMU} (--qemu)`] : [],
-      snp: cpuType === null ? [`an SEV-SNP guest has processors of type ${DEFAULT_CPU_TYPE} (--cpu-type)`] : [],
+      snp: [
+        ...(cpuType === null ? [`an SEV-SNP guest has processors of type ${DEFAULT_CPU_TYPE} (--cpu-type)`] : []),
+        ...(hasSecureTsc === null && file['guest_features'] === undefined ? [NO_SECURE_TSC] : []),
+      ],
     },
   };
 }
@@ -71,8 +84,9 @@ export async function describeMachine(options: MachineOptions): Promise<Describe
 /** An unknown field is an error: it may be a misspelt one, or a new one that is measured. */
 async function readVmConfig(path: string): Promise<Readonly<Record<string, unknown>>> {
   const bytes = await readWholeFile(path, MAX_FILE_BYTES);
-  const file = readNamed(path, () => readJson(bytes));
-  if (!isJsonObject(file)) throw usage(`${path} is not a JSON object`);
+  const document = readNamed(path, () => readJson(bytes));
+  if (!isJsonObject(document)) throw usage(`${path} is not a JSON object`);
+  const file = Object.fromEntries(Object.entries(document).filter(([, value]) => value !== null));
   for (const key of Object.keys(file))
     readNamed(`${path}: the field ${JSON.stringify(key)}`, () => readEnum(key, FIELDS));
   // On SEV-SNP hosts, this text has the type and the features of the processors.

@@ -67,6 +67,7 @@ function factsOf({ application, tlsKey, claims }: EvidenceVerdict): readonly (re
     ['application id', appId],
     ['compose hash', composeHash],
     ['instance id', instanceId],
+    ['app epoch', typeof claims['appEpoch'] === 'number' ? String(claims['appEpoch']) : ''],
     ['TLS key', tlsKey?.pin ?? ''],
     ['valid until', typeof claims['validUntil'] === 'string' ? claims['validUntil'] : ''],
   ];

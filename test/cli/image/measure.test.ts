@@ -4,6 +4,7 @@ import { describe, expect, it } from 'vitest';
 import type { TdxRegisters } from '../../../src/attestation/launch/tdx-registers.js';
 import { applicationValues } from '../../../src/cli/image/application-values.js';
 import { readCompose } from '../../../src/cli/image/compose-file.js';
+import { releaseOf } from '../../../src/cli/image/release.js';
 import { bootVariants } from '../../../src/cli/image/boot-variants.js';
 import { IMAGES_FORMAT } from '../../../src/verifier/images/known-images-file.js';
 import { measureEnclave } from '../../../src/cli/image/enclave.js';
@@ -71,12 +72,17 @@ describe('the values of a policy', () => {
       keyProviderId,
       mrKms: null,
       hasGpus: false,
+      appEpoch: null,
+      isEpochPinned: false,
     };
     return applicationValues(
       { tdx, snp: null },
       launch,
       // The vectors are of a build without the event storage-encrypted.
-      bootVariants({ version: '0.6.0', isKernelNormalized: true }, launch, { names: null, configId: null }).slice(1),
+      bootVariants(releaseOf({ version: '0.6.0', isKernelNormalized: true }), launch, {
+        names: null,
+        configId: null,
+      }).slice(1),
     );
   };
 

@@ -4,6 +4,7 @@ import { keccak_256 } from '@noble/hashes/sha3.js';
 import { describe, expect, it } from 'vitest';
 import type { ApplicationValues } from '../../../src/cli/image/application-values.js';
 import { measureImage, type MeasureOptions } from '../../../src/cli/image/measure.js';
+import { TESTED_UPSTREAM_TAG } from '../../../src/lib/tested-upstream.js';
 import { imageWith, UNPATCHED_RTMR1 } from '../../support/images/image-variants.js';
 import { hashOf, temporaryFolder } from '../../support/images/small-image.js';
 import { hex, unhex } from '../../support/vectors.js';
@@ -13,6 +14,7 @@ import { hex, unhex } from '../../support/vectors.js';
 type Part = Uint8Array | string;
 const digest = (name: string, ...parts: readonly Part[]): Buffer =>
   parts.reduce((hash, part) => hash.update(part), createHash(name)).digest();
+const NEXT_RELEASE = TESTED_UPSTREAM_TAG.replace(/\d+$/, (patch) => String(Number(patch) + 1));
 const PROVIDER = 'ab'.repeat(32);
 const KMS = 'cd'.repeat(32);
 const START = 'system-preparing app-id compose-hash';
@@ -20,6 +22,8 @@ const OF_054 = `${START} instance-id boot-mr-done key-provider system-ready`;
 const OF_055 = `${START} instance-id boot-mr-done key-provider storage-fs system-ready`;
 const OF_060 = `${START} init-script-hash gpu-policy-hash instance-id boot-mr-done key-provider storage-fs system-ready`;
 const OF_06 = OF_060.replace('storage-fs', '$& storage-encrypted');
+const WITH_KMS = OF_06.replace('key-provider', 'os-image-hash $& app-epoch');
+const KMS_APP = { key_provider: 'kms' };
 
 interface Inputs extends Partial<MeasureOptions> {
   readonly metadata?: object;
@@ -55,9 +59,10 @@ async function measure(version: string, { metadata, app = {}, vm = {}, ...option
     'gpu-policy-hash': digest('sha256', 'requirements' in app ? '{"allow_debug":true,"attest_gpu":false}' : '{}'),
     'mr-kms': unhex(KMS),
     'os-image-hash': unhex(hashOf(image)),
-    'key-provider': `{"name":"${app['key_provider'] === 'kms' ? 'kms' : 'local-sgx'}","id":"${PROVIDER}"}`,
+    'key-provider': JSON.stringify({ name: app['key_provider'] ?? 'local-sgx', id: options.keyProviderId ?? PROVIDER }),
     'storage-fs': 'zfs',
     'storage-encrypted': '1',
+    'app-epoch': Uint8Array.of(0, 0, 0, Number(options.appEpoch ?? 0)),
   };
   const expected = (events: string, configId: readonly number[] = [1, ...hash]): string => {
     const extend = (register: Buffer, name: string): Buffer =>
@@ -66,10 +71,10 @@ async function measure(version: string, { metadata, app = {}, vm = {}, ...option
     const config = Buffer.concat([Buffer.from(configId)], configId.length === 0 ? 0 : 144);
     return hex(digest('sha256', ...registers, events.split(' ').reduce(extend, Buffer.alloc(48)), config));
   };
-  const hostData = (rest: string): Buffer =>
+  const hostData = (rest: string, first = ''): Buffer =>
     digest(
       'sha256',
-      `dstack-mr-config-v3:\0{"app_id":"${hex(hash).slice(0, 40)}","compose_hash":"${hex(hash)}",${rest},"version":3}`,
+      `dstack-mr-config-v3:\0{${first}"app_id":"${hex(hash).slice(0, 40)}","compose_hash":"${hex(hash)}",${rest},"version":3}`,
     );
   const candidates = values.candidates.map(({ running }) => running.mr_aggregated);
   return {
@@ -92,6 +97,9 @@ describe('mr_aggregated on TDX', () => {
     ['0.5.5', OF_055],
     ['0.5.11', OF_055],
     ['0.6.1', OF_06],
+    ['0.6.7', OF_06],
+    ['0.6.8', OF_06],
+    ['0.6.9', OF_06],
   ])('has the events of release %s', async (version, events) => {
     const { running, candidates, expected } = await measure(version);
     expect([running, candidates]).toEqual([expected(events), []]);
@@ -113,7 +121,7 @@ describe('mr_aggregated on TDX', () => {
     expect(running).toBe(expected(logged));
   });
 
-  it.each(['', '0.4.2', '0.7.0'])('is unknown for release "%s"', async (version) => {
+  it.each(['', '0.4.2'])('is unknown for release "%s"', async (version) => {
     const { values, text } = await measure(version);
     const { starting, running } = (await measure('0.6.1')).values.tdx;
     expect(values.tdx).toEqual({
@@ -121,6 +129,50 @@ describe('mr_aggregated on TDX', () => {
       running: { ...running, mr_aggregated: null },
     });
     expect(text).toContain('name them with --events');
+  });
+
+  it.each([NEXT_RELEASE, `${TESTED_UPSTREAM_TAG}.1`, '1.0.0', '2027.1.0'])(
+    'is refused for the untested release %s, unless its events are named',
+    async (version) => {
+      for (const platform of ['tdx', 'sev-snp'] as const)
+        await expect(measure(version, { platform })).rejects.toThrow(/newer than the tested .* --events/);
+      const { running, expected, text } = await measure(version, { events: OF_06.replaceAll(' ', ',') });
+      expect([running, text]).toEqual([expected(OF_06), expect.stringMatching(/Assumed: .*newer than the tested/)]);
+    },
+  );
+
+  it('has the app epoch of keys from a KMS, from 0.6.7 on', async () => {
+    const before = await measure('0.6.6', { app: KMS_APP });
+    expect(before.running).toBe(before.expected(WITH_KMS.replace(' app-epoch', '')));
+    const first = await measure('0.6.7', { app: KMS_APP });
+    expect([first.running, first.text]).toEqual([first.expected(WITH_KMS), expect.stringContaining('app epoch is 0')]);
+    const later = await measure('0.6.7', { app: KMS_APP, appEpoch: '2' });
+    expect([later.running, later.values.tdx.starting]).toEqual([later.expected(WITH_KMS), first.values.tdx.starting]);
+    const named = await measure('', { app: KMS_APP, appEpoch: '2', events: WITH_KMS.replaceAll(' ', ',') });
+    expect(named.running).toBe(named.expected(WITH_KMS));
+  });
+
+  it('has a pinned app epoch in MRCONFIGID too', async () => {
+    const { running, expected, hostData } = await measure('0.6.9', { app: KMS_APP, appEpoch: '1', pinAppEpoch: true });
+    expect(running).toBe(expected(WITH_KMS, [3, ...hostData('"key_provider":"kms"', '"app_epoch":1,')]));
+  });
+
+  it('is known with tdx-seal, which has no id', async () => {
+    const { running, expected } = await measure('0.6.9', { app: { key_provider: 'tdx-seal' }, keyProviderId: '' });
+    expect(running).toBe(expected(OF_06));
+  });
+
+  it.each<[string, Inputs, string]>([
+    ['0.6.6', { app: KMS_APP, appEpoch: '1' }, 'only from upstream dstack 0.6.7 on'],
+    ['0.6.9', { appEpoch: '1' }, 'only a machine with the key provider kms'],
+    ['0.6.9', { app: KMS_APP, appEpoch: '4294967296' }, '--app-epoch is not a number'],
+    ['0.6.9', { app: KMS_APP, pinAppEpoch: true }, 'needs --app-epoch'],
+    ['0.6.9', { app: KMS_APP, appEpoch: '1', pinAppEpoch: true, configId: false }, 'version 3'],
+    ['0.6.6', { app: { key_provider: 'tdx-seal' }, keyProviderId: '' }, '0.6.7 or later'],
+    ['0.6.9', { app: { key_provider: 'tdx-seal' } }, 'has no --key-provider-id'],
+    ['0.6.9', { app: { key_provider: 'future' } }, 'does not know what the key provider future measures'],
+  ])('is refused for %s with %j', async (version, inputs, reason) => {
+    await expect(measure(version, inputs)).rejects.toThrow(reason);
   });
 
   it('has the KMS in it on 0.5', async () => {
@@ -150,10 +202,11 @@ describe('mr_aggregated on TDX', () => {
     await expect(measure('0.5.8', { app, keyProviderId: KMS })).rejects.toThrow(/not the key_provider_id/);
   });
 
-  it('is unknown with GPUs, unless they are not attested', async () => {
+  it('is unknown after the request for keys with GPUs, unless they are not attested', async () => {
     const vm = { num_gpus: 1, pci_hole64_size: 2 ** 44 };
-    const { values, text } = await measure('0.6.1', { vm });
-    expect(values.tdx).toMatchObject({ starting: { mr_aggregated: null }, running: { mr_aggregated: null } });
+    const { values, text, expected: withGpus } = await measure('0.6.1', { vm });
+    const starting = withGpus(OF_06.replace(/ key-provider.*/, ''));
+    expect(values.tdx).toMatchObject({ starting: { mr_aggregated: starting }, running: { mr_aggregated: null } });
     expect(text).toContain('fresh evidence (gpu-attestation)');
     const { running, expected } = await measure('0.6.1', {
       vm,
@@ -173,6 +226,17 @@ describe('SEV-SNP', () => {
     expect(await measure('0.6.1', { vm: { num_gpus: 1 }, platform: 'sev-snp' })).toMatchObject({ status: 0, launch });
   });
 
+  it('binds the app epoch, and has Secure TSC unless secure_time is false, from 0.6.7 on', async () => {
+    const digestOf = async (version: string, inputs: Inputs) => (await measure(version, inputs)).launch['measurement'];
+    const { values, launch, hostData } = await measure('0.6.9', { app: KMS_APP, appEpoch: '2' });
+    const bound = hostData('"key_provider":"kms"', '"app_epoch":2,');
+    expect(values.sev_snp?.mr_aggregated).toBe(hex(digest('sha256', unhex(launch['measurement'] ?? ''), bound)));
+    const [plain, secure] = [await digestOf('0.6.6', {}), await digestOf('0.6.6', { vm: { guest_features: 0x201 } })];
+    expect(plain).not.toBe(secure);
+    expect([launch['measurement'], await digestOf('0.6.9', { app: { secure_time: false } })]).toEqual([secure, plain]);
+    expect((await measure('0.6.6')).text).toContain('Assumed: an SEV-SNP guest has no Secure TSC');
+  });
+
   it('has a digest for firmware that only the document covers, and none with DebugSwap', async () => {
     expect((await measure('0.6.1', { metadata: { 'bios-sev': 'ovmf-sev.fd' } })).launch).toEqual(
       (await measure('0.6.1')).launch,
@@ -190,6 +254,19 @@ describe('the machine', () => {
     expect((await measure('0.6.1', { vm, qemu: '9.1.0', cpuType: 'EPYC-v4' })).launch).toEqual(plain.launch);
     expect(plain.text).toContain('Assumed: a TDX host runs QEMU 9.1.0');
     expect(fromFile.text).not.toContain('QEMU');
+  });
+
+  it.each([
+    ['9.0.2', '8.2.2'],
+    ['9.0.49', '8.2.2'],
+    ['9.0.50', '9.1.0'],
+  ])('measures under QEMU %s as under %s', async (qemu, like) => {
+    expect((await measure('0.6.9', { qemu })).launch).toEqual((await measure('0.6.9', { qemu: like })).launch);
+  });
+
+  it('takes a null field for an absent one', async () => {
+    const vm = { future: null, guest_features: null, num_gpus: null, pic: null };
+    expect((await measure('0.6.9', { vm })).launch).toEqual((await measure('0.6.9')).launch);
   });
 
   it.each(['num_gpu', 'NUM_GPUS'])('has no field %s', async (key) => {

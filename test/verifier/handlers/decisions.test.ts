@@ -66,6 +66,7 @@ describe('POST /verify', () => {
   const verified = (quote: boolean, image: boolean) => ({
     quote_verified: quote,
     event_log_verified: image,
+    app_epoch: null,
     os_image_hash_verified: image,
     acpi_tables_verified: image,
     advisory_ids: [],

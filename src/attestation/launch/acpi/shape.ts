@@ -1,6 +1,6 @@
 import type { JsonFields } from '../../../lib/encoding/json-fields.js';
 import { AppraisalError } from '../../../lib/errors/appraisal-error.js';
-import { type QemuVersion, qemuVersionOf } from '../qemu-version.js';
+import { QEMU_9_1, type QemuVersion, qemuVersionOf } from '../qemu-version.js';
 
 const MAX_CPUS = 4096;
 const MAX_BYTES = 2 ** 50;
@@ -42,7 +42,7 @@ export interface MachineShape {
  */
 export function machineShapeOf(vmConfig: JsonFields): MachineShape {
   const count = (name: string, fallback: number): number =>
-    (vmConfig.value(name) ?? null) === null ? fallback : vmConfig.integer(name, MAX_DEVICES);
+    vmConfig.has(name) ? vmConfig.integer(name, MAX_DEVICES) : fallback;
   const qemu = qemuVersionOf(vmConfig);
   const window = (vmConfig.value('pci_hole64_size') ?? 0) === 0 ? 0 : vmConfig.integer('pci_hole64_size', MAX_BYTES);
   const endpoints = FIXED_DEVICES + count('num_nics', 1) + count('num_verity_volumes', 0);
@@ -54,7 +54,7 @@ export function machineShapeOf(vmConfig: JsonFields): MachineShape {
     devices: [...repeated('endpoint', endpoints), ...repeated('root_port', gpus), ...extraDevices(vmConfig)],
     hotplug: !vmConfig.boolean('hotplug_off', false),
     ...numaOf(vmConfig),
-    pic: vmConfig.boolean('pic', qemu < 9000),
+    pic: vmConfig.boolean('pic', qemu < QEMU_9_1),
     window: window === 0 ? DEFAULT_WINDOW : window,
   };
   if (shape.cpus === 0) throw vmConfig.refusal('cpu_count', 'is 0');

@@ -4,6 +4,7 @@ import { FormatError } from '../../../lib/errors/format-error.js';
 import { ImageFolder } from '../../../verifier/images/image-folder.js';
 import type { KmsMeasurement } from './simulated-measurement.js';
 import { measureImage } from '../../image/measure.js';
+import { releaseOf, untestedText } from '../../image/release.js';
 import type { FleetFile } from '../../shared/fleet-file/fleet-file.js';
 import { isProcessorProvider, type Shape } from '../../shared/fleet-file/fleet-schema.js';
 import { namedPath } from '../../shared/fleet-folder/named-files.js';
@@ -58,7 +59,7 @@ export async function measureReal(
 
 /**
  * Computes one measurement, as `dstack image measure` would for this Compose file and this table `[machine]`.
- * @throws FormatError for a development image, and if `[machine]` allows several measurements
+ * @throws FormatError for a development image or an untested one, and if `[machine]` allows several measurements
  */
 async function measure(
   { directory }: FleetFile,
@@ -67,7 +68,13 @@ async function measure(
   configIdVersion: '2' | '3' | null,
 ): Promise<KmsMeasurement> {
   const isAmd = shape.key_provider === 'sev-snp';
-  const { json } = await measureImage(namedPath(directory, String(shape.os_image)), {
+  const folder = namedPath(directory, String(shape.os_image));
+  const release = releaseOf(await (await ImageFolder.open(folder)).release());
+  if (release.isUntested && shape.events === undefined)
+    throw new FormatError(
+      `machine.os_image: ${untestedText(release)}, so the measurement of a KMS cannot be predicted. Upgrade dstack-node, or use a tested image. If you know which events this release measures, list them in machine.events`,
+    );
+  const { json } = await measureImage(folder, {
     compose: composePath,
     cpus: String(shape.cpus),
     memory: `${shape.memory}M`,

@@ -14,6 +14,7 @@ const FIRMWARE = [
   { name: 'VBIOS', rule: 'minimumGpuVbios', claim: 'vbiosVersion', scheme: VBIOS_VERSION },
 ] as const;
 
+const MEASURED_LATE = 'stock OS images measure GPUs only after that request';
 const NO_RECORD = 'the versions of the GPUs are unknown: gpu_boot_record is missing, unusable, or not the measured one';
 
 /** Denial reasons that concern the GPUs of a machine, judged by what it measured before it asked for keys. */
@@ -24,7 +25,7 @@ export function gpuDenialReasons({ appId, teeVariant, gpus }: BootInfo, rules: A
   if (!MEASURING.has(teeVariant))
     return [against('GPU_NOT_ATTESTED', `GPUs are needed, but ${PLATFORM_NAMES[teeVariant]} does not measure them`)];
   const tooFew = `${needed === 1 ? 'a GPU is' : `${needed} GPUs are`} needed, but the machine measured ${gpus?.count ?? 0} before it asked for keys`;
-  if (gpus === undefined) return [against('GPU_NOT_ATTESTED', tooFew)];
+  if (gpus === undefined) return [against('GPU_NOT_ATTESTED', `${tooFew}; ${MEASURED_LATE}`)];
   const found: DenialReason[] = [];
   if (gpus.count < needed)
     found.push(against('GPU_NOT_ATTESTED', tooFew, { place: `apps.${appId}.minimumGpus`, text: String(gpus.count) }));

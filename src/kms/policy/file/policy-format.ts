@@ -343,6 +343,8 @@ function* warningsAbout(parts: PolicyParts): Iterable<string> {
     if (typeof entry === 'string') continue;
     if (entry.composeHashes.length > 0) yield* deviceWarnings(`apps.${id}`, entry);
     yield* platformWarnings(`apps.${id}`, entry);
+    if (entry.minimumGpus > 0 || (entry.minimumGpuDriver ?? entry.minimumGpuVbios) !== null)
+      yield `apps.${id}: its GPU rules deny every boot of a stock OS image, which measures GPUs only after it has its keys; use requirements.gpu_policy in the compose file instead`;
     if (entry.enforceDeclaredKeys && entry.declaredKeys === null)
       yield `apps.${id}: enforceDeclaredKeys has no effect without declaredKeys`;
   }

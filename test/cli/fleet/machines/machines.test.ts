@@ -27,7 +27,8 @@ import { filled } from '../../../support/deploy/filled-template.js';
 import { POLICY_PINS } from '../../../support/deploy/policy-pins.js';
 import { startPractice } from '../../../support/fleet/practice.js';
 import { PRODUCTION_FLEET, PROVIDER, writeFleet } from '../../../support/fleet/production-file.js';
-import { published, SMALL_IMAGE } from '../../../support/images/small-image.js';
+import { imageWith } from '../../../support/images/image-variants.js';
+import { published, SMALL_IMAGE, temporaryFolder } from '../../../support/images/small-image.js';
 import { OS_IMAGES } from '../../../support/machine/os-images.js';
 import { blocksOf } from '../../../support/page.js';
 import { refusedWith } from '../../../support/refused-with.js';
@@ -123,10 +124,34 @@ it('measures a machine on an AMD host, which gets the minimum firmware with its 
   const options = { cpus: '4', memory: '4G', configId: true, compose: join(folder, 'app-compose.json') };
   const { json } = await measureImage(join(fleet.directory, 'dstack-0.6.9'), { ...options, platform: 'sev-snp' });
   expect(measurement).toBe(json.sev_snp?.mr_aggregated);
-  expect(JSON.parse(read('app-compose.json'))).toMatchObject({ key_provider: 'sev-snp' });
+  expect(JSON.parse(read('app-compose.json'))).toMatchObject({ key_provider: 'sev-snp', secure_time: false });
   expect(read('app-compose.json')).not.toContain('key_provider_id');
   expect(readMachines(fleet).flatMap((one) => unpinnedProviderWarning(fleet, one))).toEqual([]);
   expect(parseYaml(read('docker-compose.yaml')).configs['snp-minimum.json'].content).toBe(minimum);
+});
+
+it('describes a machine with the key provider tdx-seal, which needs no pin and has one measurement', async () => {
+  const { fleet, a, read } = open(writeFleet(PRODUCTION_FLEET.replace(PROVIDER, 'tdx-seal')));
+  const machine = await describeMachine(fleet, a, FIRST);
+  const options = {
+    cpus: '4',
+    memory: '4G',
+    qemu: '9.2.1',
+    configId: true,
+    compose: join(machine.folder, 'app-compose.json'),
+  };
+  const { json } = await measureImage(join(fleet.directory, 'dstack-0.6.9'), options);
+  expect(measurementsOf(machine)).toEqual([json.tdx?.running.mr_aggregated]);
+  expect(JSON.parse(read('app-compose.json'))).toMatchObject({ key_provider: 'tdx-seal' });
+  expect(read('app-compose.json')).not.toMatch(/key_provider_id|secure_time/);
+  expect(unpinnedProviderWarning(fleet, machine)).toEqual([]);
+});
+
+it('describes no machine on an image that is newer than the tested release', async () => {
+  const image = temporaryFolder(imageWith({ version: '9.0.0' }));
+  const { fleet, a } = open(writeFleet(PRODUCTION_FLEET.replace(/os_image = .*/, `os_image = "${image}"`)));
+  await expect(describeMachine(fleet, a, FIRST)).rejects.toThrow(/newer than the tested .* machine\.events/);
+  expect(readMachines(fleet)).toEqual([]);
 });
 
 it('has the service, the admin port and the retention of the template for machines that are made by hand', async () => {

@@ -29,7 +29,8 @@ it.each(cases)("POST /verify answers as upstream's dstack-verifier did: $name", 
     collateral: JSON.stringify(collateral),
   });
   // We also compute the ACPI tables of a lite machine, and only the stage in a reason is upstream's text.
-  const details = { ...answer.details, acpi_tables_verified: answer.is_valid };
+  // These answers are older than the member app_epoch.
+  const details = { app_epoch: null, ...answer.details, acpi_tables_verified: answer.is_valid };
   const reason: unknown = answer.reason && expect.stringMatching(`^${answer.reason.split(':')[0]}: .`);
   expect(await post('/verify', request)).toEqual({ status, json: { ...answer, details, reason } });
 });

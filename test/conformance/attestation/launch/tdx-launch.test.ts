@@ -68,9 +68,12 @@ async function check(
 
 describe('a recorded machine of variant lite, and changes to it', () => {
   // Upstream accepted this list of two hashes for one file when the cases were recorded, and refuses it now.
-  const today = cases.map((one) =>
-    one.name === 'same values + "*" name' ? { ...one, accept: false, reason: 'sha256sum.txt' } : one,
-  );
+  // It has also found since that QEMU 9.0 measures like the recorded 8.2.
+  const changes: Readonly<Record<string, Partial<Case>>> = {
+    'same values + "*" name': { accept: false, reason: 'sha256sum.txt' },
+    'qemu_version 9.0.0': { accept: true },
+  };
+  const today = cases.map((one) => ({ ...one, ...changes[one.name] }));
   const decided = today.filter(({ accept, name }) => accept !== null && name !== 'quote rtmr3 1 byte');
   it.each(decided.filter(({ accept }) => accept === true))('accepts: $name', async (found) => {
     await check(found);

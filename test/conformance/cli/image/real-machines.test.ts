@@ -5,6 +5,7 @@ import { tdReportOf } from '../../../../src/attestation/tdx/quote.js';
 import { applicationValues } from '../../../../src/cli/image/application-values.js';
 import { bootVariants } from '../../../../src/cli/image/boot-variants.js';
 import { readCompose } from '../../../../src/cli/image/compose-file.js';
+import { releaseOf } from '../../../../src/cli/image/release.js';
 import { capture, captureJson } from '../../../support/conformance.js';
 import { hex, unhex } from '../../../support/vectors.js';
 
@@ -22,9 +23,11 @@ it('predicts mr_aggregated of a real machine with the events of 0.5.5 from its c
     keyProviderId: unhex('6b5ed02e549a1c30aaa8e3171a045f1f449b0017353ef595e78e39c348c98d01'),
     mrKms: null,
     hasGpus: false,
+    appEpoch: null,
+    isEpochPinned: false,
   };
   const [rtmr0, rtmr1, rtmr2] = report.rtmrs;
-  const variants = bootVariants({ version: '0.5.5', isKernelNormalized: false }, launch, {
+  const variants = bootVariants(releaseOf({ version: '0.5.5', isKernelNormalized: false }), launch, {
     names: null,
     configId: null,
   });

@@ -58,3 +58,12 @@ it.each([[-1], [65], [1.5], ['4']])('%j is no number of GPUs', (minimumGpus) => 
 it('a policy service is told nothing about GPUs', () => {
   expect(bootInfoJson({ ...tdx, gpus })).toEqual(bootInfoJson(tdx));
 });
+
+it.each([
+  [{ minimumGpus: 1 }, 1],
+  [{ minimumGpuVbios: '96.00.9F.00.01' }, 1],
+  [{ minimumGpus: 0 }, 0],
+])('warns when the policy is read that no stock image can meet %j', (rules, count) => {
+  const { warnings } = POLICY_FORMAT.understand({ apps: { [tdx.appId]: rules } });
+  expect(warnings).toEqual(Array(count).fill(expect.stringContaining('requirements.gpu_policy')));
+});
