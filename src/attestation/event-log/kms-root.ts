@@ -1,7 +1,7 @@
 import { parseHex } from '../../lib/encoding/hex.js';
 import { isJsonObject } from '../../lib/encoding/json-fields.js';
 import { readJson } from '../../lib/encoding/json.js';
-import { tryRead } from '../../lib/errors/format-error.js';
+import { FormatError, tryRead } from '../../lib/errors/format-error.js';
 import { isKnownProvider, KEY_PROVIDERS, providerMeasuredAs } from '../key-providers.js';
 
 /** The root CA key of the KMS that a `key-provider` event names; null for any other provider. */
@@ -37,5 +37,5 @@ function providerIn(payload: Uint8Array | string, name: string): Readonly<Record
 
 function objectIn(payload: Uint8Array | string): Readonly<Record<string, unknown>> | null {
   const provider = tryRead(() => readJson(payload));
-  return isJsonObject(provider) ? provider : null;
+  return isJsonObject(provider) && !(provider instanceof FormatError) ? provider : null;
 }
