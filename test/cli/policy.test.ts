@@ -40,6 +40,13 @@ it('shows the change, and keeps layout, mode and links', async () => {
   expect(readdirSync(dirname(policy))).toHaveLength(2);
 });
 
+it.each(['tdx-seal', 'future'])('allows a compose file with the key provider %s', async (provider) => {
+  const file = await fileWith(POLICY);
+  const compose = join(dirname(file.policy), 'app-compose.json');
+  writeFileSync(compose, JSON.stringify({ manifest_version: 2, name: 'a', runner: 'bash', key_provider: provider }));
+  expect((await allow(compose, { ...file, appId })).json).toMatchObject({ written: true });
+});
+
 it('loses no concurrent edit, and keeps the restrictions of a revoked application', async () => {
   const file = await fileWith(POLICY);
   await Promise.all([

@@ -337,6 +337,7 @@ describe('createMeasuredLog', () => {
     ['a long name', 'é'.repeat(129), 0],
     ['a long payload', 'x', 65_537],
     ['a name of the boot flow', 'app-id', 0],
+    ['the app epoch', 'app-epoch', 4],
     ['the end of the boot flow', 'system-ready', 0],
   ])('refuses %s', async (_what, event, length) => {
     const log = createMeasuredLog(developmentTdx());

@@ -2,6 +2,7 @@ import { z } from 'zod';
 import { SCOPES } from '../../http/caller/scope.js';
 import { parseConfig } from '../../lib/config/load-file.js';
 import { camelCased, hexValue } from '../../lib/config/values.js';
+import { isJsonObject } from '../../lib/encoding/json-fields.js';
 
 /** Who may ask the external listener for what. */
 export type ExternalAccess = ReturnType<typeof accessOf>;
@@ -22,14 +23,17 @@ const access = {
 /** `external.access` of the agent. */
 export const externalAccessTable = z.strictObject(access).transform(accessOf);
 
-/** The host writes the same table. A newer one may have more keys. */
+/** The host writes the same table. A newer one may have more keys, and null for those that it leaves out. */
 const hostTable = z
   .object({ ...access, external_issuers: z.array(z.object(issuer)).max(64).default([]) })
   .transform(accessOf);
 
 /** @throws ConfigError CONFIG_INVALID naming every offending key */
 export function parseHostAccess(table: unknown): ExternalAccess {
-  return parseConfig(hostTable, table, 'guest_agent_api of the system configuration');
+  const given = isJsonObject(table)
+    ? Object.fromEntries(Object.entries(table).filter(([, value]) => value !== null))
+    : table;
+  return parseConfig(hostTable, given, 'guest_agent_api of the system configuration');
 }
 
 function accessOf({ external_issuers: issuers, ...settings }: z.infer<z.ZodObject<typeof access>>) {

@@ -101,6 +101,11 @@ describe('scopes of the external listener', () => {
     expect([(await own.ask('/prpc/v1/Health')).status, (await own.ask('/prpc/Version')).status]).toEqual([401, 200]);
   });
 
+  it('take a null of the host for a key that it leaves out', async () => {
+    const { ask } = await start(null, { anonymous_scopes: ['guest:version'], external_issuers: null });
+    expect((await ask('/prpc/Version')).status).toBe(200);
+  });
+
   it.each([
     { anonymous_scopes: ['guest:version', 'guest:of-a-later-release'] },
     { anonymous_scopes: ['guest:version'], external_issuers: [{ name: 'ops', public_keys: ['00'.repeat(32)] }] },

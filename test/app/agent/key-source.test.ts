@@ -111,6 +111,18 @@ function forgeKeysFile({ keysFile }: AgentDirectory): void {
 const refused = (code: string, text: string): unknown =>
   expect.objectContaining({ name: 'ConfigError', code, message: expect.stringContaining(text) });
 
+it.each([
+  ['tdx-seal', 'TdxSeal'],
+  ['future-seal', 'FutureSeal'],
+])('serves the keys of the provider %s, and asks no KMS', async (name, tag) => {
+  const kms = await startKms();
+  const directory = directoryOf({ kmsUrls: [kms.url], compose: { key_provider: name, kms_enabled: true } });
+  writeFileSync(directory.keysFile, fixtureFile('appkeys.json').toString().replace('"None"', `"${tag}"`));
+  const { key } = await start(directory);
+  expect([key, kms.calls]).toEqual([(await start(directoryOf({}))).key, []]);
+  expect(key).toMatch(/^[0-9a-f]{64}$/);
+});
+
 describe('a host that names a KMS of its own', () => {
   it('does not choose the keys: without a pin none are taken, and the error says where the pin goes', async () => {
     const kms = await startKms();

@@ -84,6 +84,7 @@ describe('the events', () => {
     ['have gone on after the key provider', 'tdx', [KMS], [KMS, READY], '-'],
     ['name another key provider', 'tdx', [KMS], [LOCAL], 'key-provider'],
     ['name a key provider that the ended boot lacks', 'tdx', [READY], [KMS, READY], 'key-provider'],
+    ['name another app epoch', 'tdx', [event('app-epoch', '0001')], [event('app-epoch', '0000')], 'app-epoch'],
     ['lack the key provider', 'tdx', [KMS], [], 'key-provider'],
     ['lack one of the application', 'tdx', [READY, event('own')], [READY], 'runtimeEvents - -'],
     ['are unmeasured, and name another key provider', 'nitro', [KMS], [LOCAL], 'key-provider key-provider -'],

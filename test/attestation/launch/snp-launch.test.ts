@@ -42,9 +42,21 @@ describe('a guest that booted the small image', () => {
     expect(() => check(changes)).toThrow(expect.objectContaining({ code }));
   });
 
+  it.each([0x01, 0x201])('may have the guest features %i', (features) => {
+    const { image, machine } = parseSnpMeasurement(config.sev_snp_measurement, config.os_image_hash);
+    const report = {
+      ...parseSnpReport(platform.report),
+      measurement: snpLaunchDigest(image, { ...machine, features }),
+    };
+    const vmConfig = JSON.stringify({ ...config, ...launched({ guest_features: features }) });
+    expect(() => checkSnpLaunch(report, { hash: config.os_image_hash, vmConfig })).not.toThrow();
+  });
+
   it.each([
     [0x21, 'is 0x21, with DebugSwap;'],
     [0x03, 'is 0x3;'],
+    [0x200, 'is 0x200;'],
+    [0x221, 'is 0x221, with DebugSwap;'],
   ])('is refused with the guest features %i, although it has measured them', (features, reason) => {
     const { image, machine } = parseSnpMeasurement(config.sev_snp_measurement, config.os_image_hash);
     const report = {
