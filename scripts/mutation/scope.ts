@@ -73,12 +73,13 @@ export const KEY_AREAS: Readonly<Record<string, Area>> = {
   epochs: {
     sources: [
       'src/kms/epochs/{grant-epochs,pinned-epoch,boot-state,own-application,gateway-chains,shown-roots}.ts',
+      'src/kms/epochs/{compromised-keys,replayed-evidence}.ts',
       'src/kms/keys/leak-mark.ts',
       'src/kms/epochs/{release-policy,epoch-guard,rollbacks,app-leak,served-epochs}.ts',
     ],
     tests: [
       'test/kms/epochs/{app-leak,pinned-epoch,rollbacks,served-changes,served-epochs}.test.ts',
-      'test/kms/epochs/{default-root,grant-epochs,own-application}.test.ts',
+      'test/kms/epochs/{default-root,compromised-keys,own-application}.test.ts',
       'test/kms/epochs/{gateway-chains,shown-roots}.test.ts',
       'test/kms/epochs/{epoch-guard,live-keyring,recorded-leaks}.test.ts',
     ],

@@ -143,7 +143,7 @@ const REMEDIES: { readonly [Code in DiagnosticCode]: (facts: Facts<Code>) => str
     'Download bootstrap.json, start the KMS, and load the env file that the development system prints. Then run `dstack verify bootstrap.json --collateral "${DSTACK_DEV_DIR:-.}/collateral.json" --root "${DSTACK_DEV_DIR:-.}/tdx-root.pem" --accept simulated,root-keys,any-application,any-os-image` beside the download. It says SIMULATED',
   SNP_MINIMUM_MISSING: () => 'see docs/guides/sev-snp.md',
   STAY_NOT_CONFIRMED: ({ root_epoch: named, served_root_epoch: served }) =>
-    `undo that stay, or confirm it with \`dstack kms epochs rollback --root-epoch ${named}\`. If root epoch ${named} has leaked, the thief has the keys that the application then gets, so confirm it only to save that application's data. Before you confirm it, give each guest and gateway that pins root epoch ${served} a KMS host name that begins with "root-${served}.", and restart it. The steps for confirming are in ${BY_HAND}#if-you-forgot-the-stay`,
+    `undo that stay, or confirm it with \`dstack kms epochs rollback --root-epoch ${named}\`. If root epoch ${named} has leaked, undo the stay, since no machine boots under that root. Before you confirm it, give each guest and gateway that pins root epoch ${served} a KMS host name that begins with "root-${served}.", and restart it. The steps for confirming are in ${BY_HAND}#if-you-forgot-the-stay`,
 };
 
 const isKnown = (code: string): code is DiagnosticCode => Object.hasOwn(FACTS, code);

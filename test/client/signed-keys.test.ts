@@ -8,6 +8,8 @@ import * as anchors from '../../src/client/kms-anchors.js';
 import { createKmsClient, type KmsClient, type KmsClientOptions } from '../../src/client/kms-client.js';
 import { openPinnedKms } from '../../src/client/pinned-kms.js';
 import { readRootPin } from '../../src/client/root-pin.js';
+import { proveWith } from '../../src/client/prove.js';
+import { proofKeyOf } from '../../src/lib/crypto/key-proof.js';
 import { hex } from '../../src/lib/encoding/hex.js';
 import { caName } from '../../src/lib/x509/root-list.js';
 import { attestedClient, clock, machineOf, type TestApp, testApp } from '../support/development-kms.js';
@@ -75,7 +77,7 @@ it('takes keys on a proven session where it cannot check their signature', async
   expect(verify).toHaveBeenCalledTimes(3);
 });
 
-it('needs no proof for the keys of any epoch, and takes no key of a leaked root for the pinned one', async () => {
+it('needs no session evidence for the keys of any epoch, and takes no key of a leaked root for the pinned one', async () => {
   const [own, verify] = [await Replica.bootstrap([APP]), vi.fn(verifier.verify)];
   const earlier = await keysOf(own);
   const next = await own.newest('CreateRootEpoch', { leaked: true });
@@ -87,7 +89,14 @@ it('needs no proof for the keys of any epoch, and takes no key of a leaked root 
   const client = clientOf(own.url, { verifier: { verify }, rootSpki: Buffer.from(next.ca_pubkey, 'hex') });
   const current = await client.getAppKey('');
   expect(current).toMatchObject({ rootEpoch: 1, appEpoch: 1 });
-  const first = await client.getAppKey('', { rootEpoch: 0, appEpoch: 0 });
+  const prove = proveWith(() => proofKeyOf(current.k256Key, { rootEpoch: 1, appEpoch: 1 }));
+  const running = machineOf(APP);
+  await running.emitEvent?.('system-ready', new Uint8Array());
+  const rootSpki = Buffer.from(next.ca_pubkey, 'hex');
+  const first = await clientOf(own.url, { verifier: { verify }, rootSpki, prove, evidence: running }).getAppKey('', {
+    rootEpoch: 0,
+    appEpoch: 0,
+  });
   expect(hex(first.k256Key)).toBe(earlier['k256_key']);
   expect(verify).toHaveBeenCalledTimes(2);
 

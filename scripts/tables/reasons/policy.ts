@@ -80,7 +80,7 @@ export const POLICY = [
   },
   {
     codes: ['KEYS_LEAKED'],
-    text: 'The proof is made with leaked keys, which a new boot ends. Or the machine booted under a leaked root, cannot show which root it booted under, or has a disk whose key has leaked. Copy its data out while it runs. Then deploy it with the new pin on an empty disk, as [after a leak](docs/guides/after-a-leak.md)',
+    text: 'The machine booted under compromised keys, cannot show which root it booted under, or asks for compromised keys without running under later ones. A pinned epoch, an old disk and old sealed variables all cause such a request. If the machine runs, copy its data out. Then deploy it on an empty disk, with the new root pin, no app epoch pin and newly sealed variables, as [after a leak](docs/guides/after-a-leak.md)',
   },
   {
     codes: ['ROOT_NOT_SHOWN'],

@@ -102,7 +102,7 @@ export async function stepToKeys(
 ): Promise<string> {
   const { paths, chain } = workspace;
   const hash = imageOf(workspace).composeHash ?? composeHash;
-  // A new version with the same pin would get the leaked keys again.
+  // A new version with the same pin would get no keys either.
   if (compose !== undefined && hasLeaked(developmentRoots(workspace.directory), hex(compose.keyProviderId)))
     return 'It pins a root that has leaked. Give it the new root, as the warning above says.';
   const { loadPolicy } = await import('../policy/edit.js');

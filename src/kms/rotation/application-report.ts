@@ -143,7 +143,7 @@ function stranded(apps: Applications, next: number, isUrgent: boolean, remedy?: 
   if (isUrgent) {
     const needs = (names: string): string =>
       `Once root epoch ${next} is active, these applications need a new pin and a fresh disk: ${names}. Copy their data out while they run, and before the gateway restarts or moves.`;
-    const others = `Root epoch ${next} follows a leak, so do not delay it. An application that stays or sends an old pin keeps its leaked keys until it moves. Replace the admin token and the holders' keys before the next backup, if they may have leaked too.`;
+    const others = `Root epoch ${next} follows a leak, so do not delay it. An application that stays or sends an old pin then gets no keys until it moves, so copy its data out first. Replace the admin token and the holders' keys before the next backup, if they may have leaked too.`;
     return { problems: [], notes: [...sentence(ids, gateway, needs), others, ...notes] };
   }
   const isBlind = history.extent === 'none' && policyKind !== 'listed';

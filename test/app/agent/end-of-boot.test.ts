@@ -15,7 +15,6 @@ async function writeLog(running: RunningApplication): Promise<void> {
 
 async function reboot(running: RunningApplication): Promise<void> {
   running.reboot();
-  rmSync(running.path('proof-key.json'));
   await writeLog(running);
 }
 

@@ -63,6 +63,7 @@ describe('keys from a KMS', () => {
       'boot-mr-done',
       'os-image-hash',
       'key-provider',
+      'app-epoch',
       'system-ready',
     ]);
     const info = (await onSocket(running, '/Info')).json;

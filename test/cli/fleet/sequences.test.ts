@@ -116,8 +116,6 @@ const SCENARIOS: Readonly<Record<string, readonly [Kind, ...Step[]]>> = {
     ['activateAfterLeak'],
     ['deployWithLeakedPin'],
     ['revokeAfterLeak'],
-    ['deployWithLeakedPin'],
-    ['revokeAfterLeak'],
   ],
   'at a leak, the address of the only machine with keys leads to one without': [
     SERVED,

@@ -163,13 +163,12 @@ export class Oracle {
     }
   }
 
-  /** The newest version boots with the pin of the first root, which a thief has. */
-  async bootWithFirstPin(): Promise<void> {
+  /** The newest version asks with the pin of the first root, which a thief has. */
+  async assertFirstPinIsRefused(): Promise<void> {
     const version = this.truth.versions.at(-1) as Version;
     const pin = this.#site.policies.inForce.rootEpochs?.[0]?.caPubkey;
-    const { key } = await this.#ask(version, String(this.#site.state.listed[0]), true, pin);
-    if (key === undefined) throw new Error('the version with the old pin gets no key');
-    version.state = 'leaked';
+    const { error } = await this.#ask(version, String(this.#site.state.listed[0]), true, pin);
+    holds(String(error).includes('have leaked'), 'the version with the old pin is not refused the leaked keys');
   }
 
   leakApplication(): void {

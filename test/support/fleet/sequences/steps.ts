@@ -116,7 +116,7 @@ const INCIDENTS = {
   async deployWithLeakedPin(world: World) {
     await allowVersion(world, PINNED);
     await delay(PUBLIC_ANSWER_MS);
-    await world.oracle.bootWithFirstPin();
+    await world.oracle.assertFirstPinIsRefused();
   },
   /** The policy then looks as it did right after a leak. */
   async revokeAll({ site, oracle }: World) {
