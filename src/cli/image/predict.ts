@@ -92,7 +92,7 @@ function checkProvider(
   { keyProviderId }: LaunchOptions,
 ): void {
   if (!isKnownProvider(providerMeasuredAs(keyProvider)))
-    throw new CommandError('REFUSED', `this release does not know what the key provider ${keyProvider} measures`);
+    throw usage(`this release does not know what the key provider ${keyProvider} measures`);
   if (keyProvider === 'sev-snp' && (launches.snp === null || keyProviderId))
     throw usage('the key provider sev-snp needs --platform sev-snp, and has no --key-provider-id');
   if (keyProvider === 'tdx-seal' && (launches.tdx === null || keyProviderId))

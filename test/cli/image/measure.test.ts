@@ -120,7 +120,7 @@ it('refuses an image whose files are not those of its list, and shapes that are 
   const compose = join(temporaryFolder(), 'app-compose.json');
   writeFileSync(compose, '{"key_provider":"nobody"}');
   expect(await outcome([IMAGE, ...SHAPE, '--compose', compose])).toMatch(
-    /^2 .*key_provider must be one of .* not "nobody"/,
+    /^2 .*does not know what the key provider nobody measures/,
   );
 });
 
