@@ -6,7 +6,7 @@ import type { NewKeysOptions } from '../new-keys-options.js';
 import { bootsOnOldDisk, composeFilesOf, strandedVersions } from '../shared/project/new-keys.js';
 import { listAllowed } from './allowed-entries.js';
 import { inParallel } from './in-parallel.js';
-import { LISTS } from './known-calls.js';
+import { entryChangeIn, LISTS, reaches } from './known-calls.js';
 import type { ChainOptions } from './options.js';
 import type { Plan } from './plan.js';
 import { appRows, isListed, type Rows } from './rows.js';
@@ -15,12 +15,19 @@ export const KEEP_ROOT = 'A contract cannot keep an application on its root. Put
 
 const [IMAGES] = LISTS;
 
-/** The versions of the current app epoch, each with its epochs. Only an enclave's hash is an OS image too. */
+/**
+ * The versions of the current app epoch, each with its epochs, apart from enclaves and those whose revocation waits in
+ * a timelock. Only an enclave's hash is an OS image too.
+ */
 async function versionsWithDisk(plan: Plan, kms: Rows, app: Rows): Promise<Map<string, readonly number[]>> {
   const { entries } = await listAllowed(plan.branch(), app);
+  const removals = (await plan.waitingCalls(app.contract))
+    .flatMap(({ data }) => entryChangeIn(data) ?? [])
+    .filter((change) => !change.adds && change.list.option === 'composeHash' && reaches(change, app.current));
   const versions = new Map<string, readonly number[]>();
   for (const { option, value, epochs } of entries) {
     if (option !== '--compose-hash' || !epochs.includes(Number(app.current))) continue;
+    if (removals.some((change) => change.value === value)) continue;
     const isEnclave = await plan.view.head.probe(kms.contract, isListed({ list: IMAGES, value }, kms.current));
     if (isEnclave !== true) versions.set(value.slice(2), epochs);
   }

@@ -118,6 +118,14 @@ it('writes a new version to an app epoch whose advance waits, but no earlier ver
   });
 });
 
+it('raises an app epoch after a leak while the revocation of its version still waits', async () => {
+  const { run, propose } = await startGoverned();
+  const advance = { appId: APP_ID, composeHash: [filled(2)], appEpoch: 1, activate: true };
+  await expect(run('register', advance)).rejects.toThrow('would not boot');
+  await propose('revoke', { appId: APP_ID, composeHash: [COMPOSE] }, 'revoke');
+  expect((await run('register', advance)).status).toBe(0);
+});
+
 it('withdraws a root together with its activation and its entries', async () => {
   const { run, propose, governance, importFile } = await withPendingRoot();
   await propose('register', ACTIVATION, 'activate');

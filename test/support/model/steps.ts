@@ -150,12 +150,9 @@ const PLANNED = {
       edit(world, app, () => ({ rootEpoch: undefined }));
     }
   }),
-  /** Advised for a guest that knows epochs, and for any other of which a replica sees no problem. */
+  /** Advised only for a guest that converts its disk. */
   async rotateApp(world: World, app: string, reader: Reader = null) {
-    let isAdvised = world.guests.get(app)?.deployment.flow !== 'F1';
-    for (const replica of world.fleet.replicas)
-      isAdvised ||=
-        (await administer(world, replica, 'CheckAppEpoch', { app_id: appIdOf(app) }))?.problems.length === 0;
+    const isAdvised = world.guests.get(app)?.deployment.flow !== 'F1';
     await world[isAdvised && reader === null ? 'advised' : 'unadvised'](async () => {
       const { fleet, guests, leaving } = world;
       edit(world, app, ({ currentAppEpoch }) => ({ currentAppEpoch: currentAppEpoch + 1 }), reader);
