@@ -86,6 +86,7 @@ const { values, positionals } = parseArgs({
       default: false,
       description: 'instead: 1, 3 and 6 replicas behind HAProxy; rollback, tokens and machines choose parts',
     },
+    quoting: { type: 'boolean', default: false, description: 'instead: quotes over vsock beside configfs' },
     soak: {
       type: 'boolean',
       default: false,
@@ -158,6 +159,7 @@ else if (values['dead-address'])
   await (await import('./dead-address.js')).benchDeadAddress(await newWorkspace(), values.against ?? null, seconds);
 else if (values.policy) await (await import('./policy.js')).benchPolicy(directory);
 else if (values.soak) await (await import('./soak/soak.js')).benchSoak(await newWorkspace(), seconds);
+else if (values.quoting) await (await import('./quoting/quoting.js')).benchQuoting(await newWorkspace(), seconds);
 else if (values.capacity)
   await (
     await import('./capacity/capacity.js')

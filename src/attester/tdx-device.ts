@@ -20,7 +20,7 @@ export interface TdxPaths {
   readonly tsm: TsmPaths;
   /** `/dev/tdx_guest`. */
   readonly tdxGuest: string;
-  /** Names the vsock port of the host's quote generation service; used where there is no configfs-tsm. */
+  /** Names the vsock port of the host's quote generation service. */
   readonly qgsConfig: string;
   readonly rtmrSysfs: string;
   /** Value of `DCAP_TDX_RTMR_SYSFS_PATH`, or null when it is not set. */
@@ -48,6 +48,9 @@ export const TDX_TIMES = {
   generationWaitMs: 5_000,
   /** One quote, its pauses included. */
   quoteDeadlineMs: 60_000,
+  /** Where there is configfs-tsm too: the time for a quote over vsock, and the pause in using vsock after a failure. */
+  vsockAttemptMs: 5_000,
+  vsockRetryMs: 60_000,
   /** A caller's wait, from its request to the attestation. */
   attestDeadlineMs: 120_000,
   extendDeadlineMs: 5_000,

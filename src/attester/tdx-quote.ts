@@ -1,4 +1,5 @@
 import { EvidenceSourceError } from '../lib/errors/evidence-source-error.js';
+import { isDirectory } from '../lib/files/read-file.js';
 import type { NativeBinding } from '../native/binding.js';
 import { type TdReport, tdReportOf } from '../attestation/tdx/quote.js';
 import { deviceFailed, readOrFail } from './device-failure.js';
@@ -18,6 +19,8 @@ export interface TdxQuoteOptions {
     readonly pollIntervalMs: number;
     readonly generationWaitMs: number;
     readonly quoteDeadlineMs: number;
+    readonly vsockAttemptMs: number;
+    readonly vsockRetryMs: number;
   };
 }
 
@@ -27,37 +30,63 @@ export interface TdxQuote {
 }
 
 /**
- * Makes quotes over 64 bytes of report data: through configfs-tsm where the kernel has it, with no fallback after an
- * error; else through the host's quote generation service, if one is configured (notes/attestation.md sections 1.1 and
- * 1.3). Rejects with EvidenceSourceError, also when the quote is about other report data.
+ * Makes quotes over 64 bytes of report data (notes/attestation.md sections 1.1 and 1.3). It asks the host's quote
+ * generation service over vsock first, because the kernel looks for a finished configfs-tsm quote only once a second.
+ * Stock images configure that service whether or not the host runs it, so any failure leads to configfs-tsm.
+ * Rejects with EvidenceSourceError, also when the quote is about other report data.
  */
 export function createTdxQuoter({ native, paths, times }: TdxQuoteOptions): (reportData: Buffer) => Promise<TdxQuote> {
   const resolveEntry = createTsmEntryResolver(paths.tsm);
-  const { busyWaitMs, pollIntervalMs, generationWaitMs, quoteDeadlineMs: deadlineMs } = times;
+  const { busyWaitMs, pollIntervalMs, generationWaitMs, quoteDeadlineMs } = times;
+  /** A silent host would otherwise delay every quote. */
+  let skipVsockUntil = 0;
 
-  async function fromHost(reportData: Buffer): Promise<Uint8Array> {
-    const config = await readDeviceFile(paths.qgsConfig, MAX_CONFIG_BYTES);
-    const port = config === null ? 0 : parseQgsPort(Buffer.from(config).toString('utf8'));
-    if (port === 0)
-      throw new EvidenceSourceError(
-        'DEVICE_ABSENT',
-        `no configfs-tsm at ${paths.tsm.base}, and no port in ${paths.qgsConfig}`,
-      );
+  async function overVsock(port: number, reportData: Buffer, deadlineMs: number): Promise<TdxQuote> {
     const report = await native.tdxReport({ devicePath: paths.tdxGuest, reportData, deadlineMs });
-    return decodeQuoteResponse(
-      await native.qgsExchange({ cid: HOST_CID, port, message: encodeQuoteRequest(report), deadlineMs }),
+    const answer = await native.qgsExchange({ cid: HOST_CID, port, message: encodeQuoteRequest(report), deadlineMs });
+    return checked(decodeQuoteResponse(answer), reportData);
+  }
+
+  async function overConfigfs(entryPath: string, reportData: Buffer): Promise<TdxQuote> {
+    const pauses = { busyWaitMs, pollIntervalMs, generationWaitMs };
+    return checked(
+      await native.tsmQuote({ entryPath, reportData, ...pauses, deadlineMs: quoteDeadlineMs }),
+      reportData,
     );
   }
 
   return async (reportData) => {
-    const entryPath = await resolveEntry();
-    const bytes =
-      entryPath === null
-        ? await fromHost(reportData)
-        : await native.tsmQuote({ entryPath, reportData, busyWaitMs, pollIntervalMs, generationWaitMs, deadlineMs });
-    const report = readOrFail('the quote is not one of a TDX guest', () => tdReportOf(bytes));
-    if (!reportData.equals(report.reportData))
-      throw deviceFailed('the quote is about other report data than was asked for');
-    return { bytes, report };
+    const port = paths.tsm.override === null ? await configuredPort(paths.qgsConfig) : 0;
+    if (port !== 0 && !(await isDirectory(paths.tsm.base))) return overVsock(port, reportData, quoteDeadlineMs);
+    if (port !== 0 && performance.now() >= skipVsockUntil)
+      try {
+        return await overVsock(port, reportData, Math.min(times.vsockAttemptMs, quoteDeadlineMs));
+      } catch {
+        skipVsockUntil = performance.now() + times.vsockRetryMs;
+      }
+    try {
+      const entryPath = await resolveEntry();
+      if (entryPath !== null) return await overConfigfs(entryPath, reportData);
+    } catch (error) {
+      // The host may serve vsock alone, and only have been slow or restarting.
+      skipVsockUntil = 0;
+      throw error;
+    }
+    throw new EvidenceSourceError(
+      'DEVICE_ABSENT',
+      `no configfs-tsm at ${paths.tsm.base}, and no port in ${paths.qgsConfig}`,
+    );
   };
+}
+
+async function configuredPort(path: string): Promise<number> {
+  const config = await readDeviceFile(path, MAX_CONFIG_BYTES);
+  return config === null ? 0 : parseQgsPort(Buffer.from(config).toString('utf8'));
+}
+
+function checked(bytes: Uint8Array, reportData: Buffer): TdxQuote {
+  const report = readOrFail('the quote is not one of a TDX guest', () => tdReportOf(bytes));
+  if (!reportData.equals(report.reportData))
+    throw deviceFailed('the quote is about other report data than was asked for');
+  return { bytes, report };
 }
