@@ -23,13 +23,23 @@ it.each<[string, string[], string[]]>([
   ['/\\D[^\\w]/', ['a-'], ['٣-', 'aé']],
   ['/(?is)a.[^b]/', ['A\nc'], ['a\nB']],
   ['/a$b|c^d|(|e)*/', ['', 'ee'], ['ab', 'cd']],
+  [String.raw`/\b\pL+\b.?\B/`, ['é-', 'aß.'], ['é', '1-', 'ab']],
+  [String.raw`/\<a\> \b{start}b\b{end-half}.*/`, ['a b', 'a b-'], ['a bc']],
+  ['/[[:alpha:]][[:^digit:][:punct:]]/', ['aé', 'Z!'], ['éa', 'a1']],
+  [String.raw`/[\p{Greek}&&\p{Lu}][a-z--aeiou][a-c~~b-d]/`, ['Ωba', 'Δzd'], ['ωba', 'Ωaa', 'Ωbb']],
+  [String.raw`/\p{sc!=latin}\P{lowercase letter}[]-][-a]/`, ['αB]-', '11-a'], ['aB]-', 'αb]-']],
+  ['/(?P<first>a)(?<second>b)+*/', ['a', 'abb'], ['b']],
+  ['/a(?i)k|b(?-i:c)(?-u:s)/', ['aK', 'a\u212a', 'BcS'], ['AK', 'BCs', 'bc\u017f']],
+  ['/(?x) a \\  # a comment\n [b c] \\u{e9} \\U0001F600/', ['a bé😀'], ['a  é😀', 'abé😀']],
+  [String.raw`/(?mR)a$\s+^b./`, ['a\r\nbc', 'a\rbc'], ['a bc', 'a\nb\r']],
+  [String.raw`/(?-u)\w\d/`, ['a1'], ['é1', 'a٣']],
 ])('applies %s', (text, accepted, refused) => {
   expect([...accepted, ...refused].filter(parseValueRule(text))).toEqual(accepted);
 });
 
 it.each([
   ...',text,int ,int(),int(1..9),int(2..=1),int(1<..<2),int(0.5),int??,/,/a/i'.split(','),
-  ...String.raw`a)|(b (a [a [] [b-a] a{2,1} a{ *a a** (?=a)a (a)\1 \ba \<a \pL (?m)a [[:alpha:]] [a&&b] [a--b] [\d-z] ((){999}){999}`
+  ...String.raw`a)|(b (a [a [] [b-a] a{2,1} a{ *a (?=a)a (a)\1 \p{Nope} (?z)a (?ii)a (?<n>a)(?<n>b) (?-u:.) (?x)a#b \x{d800} [\b] [\d-z] [a${'~~a'.repeat(40)}] ((){999}){999}`
     .split(' ')
     .map((pattern) => `/${pattern}/`),
   `/${'('.repeat(40)}${')'.repeat(40)}/`,

@@ -1,31 +1,24 @@
-import { shortQuote } from '../../encoding/printable.js';
 import { FormatError } from '../../errors/format-error.js';
+import { type Assertion, readAssertion } from './pattern-assertions.js';
+import { readCharacters } from './pattern-characters.js';
+import { PatternText } from './pattern-text.js';
 
-// Regular expressions as Rust's `regex` crate reads them, as far as docs/reference/application-settings.md lists its syntax.
-// Anybody can seal a value, and JavaScript's engine backtracks. So it only tests single characters here, and an
-// automaton (Thompson's construction) does the rest.
+// Regular expressions in the syntax of Rust's `regex` crate. Anybody can seal a value, so the work for a match must be
+// bounded: JavaScript's engine backtracks, and the crate itself can take seconds for a long value. So JavaScript only tests
+// single characters here, and an automaton (Thompson's construction) does the rest.
 
-const MAX_DEPTH = 32;
 const MAX_STATES = 20_000;
 /** Enough for the longest value with 30 live states. */
 const MAX_STEPS = 4_000_000;
 
 interface State {
-  /** A character to consume, or an end of the value to stand at. */
-  readonly needs?: RegExp | 'start' | 'end';
+  /** A character to consume, or a condition on the position. */
+  readonly needs?: RegExp | Assertion;
   readonly next: State[];
 }
 
 /** Makes the states of a part, in front of those that follow it. */
 type Part = (next: State) => State;
-
-/** Unlike in JavaScript, these cover all of Unicode. */
-const CLASSES: Readonly<Record<string, string>> = {
-  d: String.raw`\p{Nd}`,
-  s: String.raw`\p{White_Space}`,
-  w: String.raw`\p{Alphabetic}\p{M}\p{Nd}\p{Pc}\p{Join_Control}`,
-};
-const CONTROLS: Readonly<Record<string, string>> = { n: '\n', r: '\r', t: '\t' };
 
 /**
  * @returns whether a whole value matches; null if that takes too long to find out
@@ -43,7 +36,7 @@ export function compilePattern(source: string): (value: string) => boolean | nul
         const passes =
           needs instanceof RegExp
             ? character !== undefined && needs.test(character)
-            : needs === undefined || at === (needs === 'start' ? 0 : characters.length);
+            : needs === undefined || needs(characters[at - 1] ?? '', character ?? '');
         if (passes) for (const state of next) (needs instanceof RegExp ? following : live).add(state);
         steps += next.length;
       }
@@ -56,98 +49,72 @@ export function compilePattern(source: string): (value: string) => boolean | nul
 }
 
 class PatternReader {
-  #rest: string;
+  readonly #text: PatternText;
+  readonly #groupNames = new Set<string>();
   #states = 0;
-  readonly #flags: string;
 
   constructor(source: string) {
-    this.#rest = source;
-    this.#flags = this.#take(/^\(\?(is?|si?)\)/)?.[1] ?? '';
+    this.#text = new PatternText(source);
   }
 
   whole(): Part {
-    const part = this.#alternatives(0);
-    if (this.#rest !== '') throw this.#unsupported();
+    const part = this.#alternatives();
+    if (!this.#text.isAt(/^$/)) throw this.#text.invalid();
+    // Upstream's boot flow puts the pattern into a group, whose closing bracket such a comment would hide.
+    if (this.#text.endsInComment) throw new FormatError('ends in a comment');
     return part;
   }
 
-  #alternatives(depth: number): Part {
-    if (depth > MAX_DEPTH) throw new FormatError(`has groups nested deeper than ${MAX_DEPTH} levels`);
+  #alternatives(): Part {
+    const text = this.#text;
     const branches: Part[][] = [];
     do {
       const parts: Part[] = [];
-      while (/^[^|)]/.test(this.#rest)) parts.push(this.#repeated(this.#atom(depth)));
+      while (text.isAt(/^[^|)]/)) {
+        const flags = text.take(/^\(\?([-a-zA-Z]+)\)/)?.[1];
+        if (flags === undefined) parts.push(this.#repeated(this.#atom()));
+        else text.setFlags(flags);
+      }
       branches.push(parts);
-    } while (this.#take(/^\|/));
+    } while (text.take(/^\|/));
     return (next) =>
       this.#state({ next: branches.map((parts) => parts.reduceRight((after, part) => part(after), next)) });
   }
 
   #repeated(part: Part): Part {
-    const found = this.#take(/^(?:([*+?])|\{(\d{1,6})(,(\d{0,6}))?\})\??/);
+    const found = this.#text.take(/^(?:([*+?])|\{\s*(\d{1,6})\s*(,(?:\s*(\d{1,6})\s*)?)?\})\??/);
     if (found === null) return part;
     const [, sign, from, comma, to] = found;
     const least = Number(from ?? (sign === '+' ? 1 : 0));
-    const most = sign === '?' ? 1 : from !== undefined && comma === undefined ? least : Number(to || Infinity);
+    const most = sign === '?' ? 1 : from !== undefined && comma === undefined ? least : Number(to ?? Infinity);
     if (most < least) throw new FormatError(`has the empty range ${found[0]}`);
-    return (next) => {
-      let first = this.#state({ next: [next] });
-      if (most === Infinity) first.next.push(part(first));
-      else for (let count = least; count < most; count++) first = this.#state({ next: [part(first), next] });
-      for (let count = 0; count < least; count++) first = part(first);
-      return first;
-    };
+    return this.#text.nested(() =>
+      this.#repeated((next) => {
+        let first = this.#state({ next: [next] });
+        if (most === Infinity) first.next.push(part(first));
+        else for (let count = least; count < most; count++) first = this.#state({ next: [part(first), next] });
+        for (let count = 0; count < least; count++) first = part(first);
+        return first;
+      }),
+    );
   }
 
-  #atom(depth: number): Part {
-    if (this.#take(/^\((\?:|(?!\?))/)) {
-      const group = this.#alternatives(depth + 1);
-      if (!this.#take(/^\)/)) throw this.#unsupported();
-      return group;
+  #atom(): Part {
+    const text = this.#text;
+    const opening = text.take(/^\((?:\?([-a-zA-Z]*):|\?P?<([\p{Alphabetic}_][\p{Alphabetic}\p{N}_.[\]]*)>|(?!\?))/u);
+    if (opening === null) {
+      const needs = readAssertion(text) ?? readCharacters(text);
+      return (next) => this.#state({ needs, next: [next] });
     }
-    const needs = this.#take(/^(\^|\\A)/)
-      ? 'start'
-      : this.#take(/^(\$|\\z)/)
-        ? 'end'
-        : new RegExp(this.#characters(), this.#flags.includes('i') ? 'vi' : 'v');
-    return (next) => this.#state({ needs, next: [next] });
-  }
-
-  /** What stands for one character, in JavaScript's syntax. */
-  #characters(): string {
-    if (this.#take(/^\./)) return this.#flags.includes('s') ? String.raw`\p{Any}` : String.raw`[^\n]`;
-    let set = this.#take(/^\[\^?/)?.[0];
-    if (set === undefined) return this.#class() ?? escaped(this.#literal(/^[^\\(*+?{]/u));
-    // A nested class, or one of these pairs, is an operation on sets.
-    const member = /^(?!&&|--|~~)[^\\[\]]/u;
-    do {
-      const named = this.#class();
-      if (named === null) {
-        const first = this.#literal(member);
-        const last = this.#take(/^-(?![\]-])/) ? this.#literal(member) : first;
-        if (last < first) throw new FormatError('has an empty range of characters');
-        set += `${escaped(first)}-${escaped(last)}`;
-      } else if (/^-(?!\])/.test(this.#rest)) throw this.#unsupported();
-      else set += named;
-    } while (!this.#take(/^\]/));
-    return `${set}]`;
-  }
-
-  #class(): string | null {
-    const letter = this.#take(/^\\([dsw])/i)?.[1];
-    if (letter === undefined) return null;
-    return `[${letter in CLASSES ? '' : '^'}${CLASSES[letter.toLowerCase()]}]`;
-  }
-
-  /** @param plain the characters that stand for themselves here */
-  #literal(plain: RegExp): number {
-    const digits = this.#take(/^\\x([\dA-Fa-f]{2})/)?.[1];
-    if (digits !== undefined) return Number.parseInt(digits, 16);
-    // `\<` and `\>` are the ends of a word.
-    const quoted = this.#take(/^\\([nrt -/:;=?@[-`{-~])/)?.[1];
-    const code = (quoted === undefined ? this.#take(plain)?.[0] : (CONTROLS[quoted] ?? quoted))?.codePointAt(0);
-    if (code === undefined) throw this.#unsupported();
-    return code;
+    const [, flags = '', name] = opening;
+    if (name !== undefined && this.#groupNames.has(name)) throw new FormatError(`has two groups named ${name}`);
+    if (name !== undefined) this.#groupNames.add(name);
+    return text.nested(() => {
+      if (flags !== '') text.setFlags(flags);
+      const group = this.#alternatives();
+      if (!text.take(/^\)/)) throw text.invalid();
+      return group;
+    });
   }
 
   #state(state: State): State {
@@ -155,18 +122,4 @@ class PatternReader {
     if (this.#states > MAX_STATES) throw new FormatError('repeats too much');
     return state;
   }
-
-  #take(token: RegExp): RegExpExecArray | null {
-    const found = token.exec(this.#rest);
-    if (found !== null) this.#rest = this.#rest.slice(found[0].length);
-    return found;
-  }
-
-  #unsupported(): FormatError {
-    return new FormatError(
-      this.#rest === '' ? 'lacks a closing bracket' : `has syntax that is not supported at ${shortQuote(this.#rest)}`,
-    );
-  }
 }
-
-const escaped = (code: number): string => `\\u{${code.toString(16)}}`;
