@@ -88,7 +88,7 @@ export class DstackKms {
       insecureAllowUnattestedKms: options.insecureAllowUnattestedKms ?? false,
       bindSession: options.bindSession ?? false,
       launchTicket: options.launchTicket ?? '',
-      gpuBootRecord: deviceGpus().bootRecord,
+      gpuBootRecord: async () => (await deviceGpus().bootRecord())?.evidence ?? new Uint8Array(),
       prove: this.#prove,
       clock,
       random,

@@ -48,7 +48,7 @@ export async function attestMachine(
       : { reportData: statementOf(question), evidence: [] };
   return {
     attestation: await quoter.attestV1(bound.reportData, options),
-    boottimeGpuEvidence: question.includeBoottimeGpuEvidence ? boottimeGpuEvidence(await gpus.bootRecord()) : [],
+    boottimeGpuEvidence: question.includeBoottimeGpuEvidence ? await boottimeGpuEvidence(gpus) : [],
     gpuEvidence: [...bound.evidence],
   };
 }

@@ -6,11 +6,10 @@ import { invalidArgument } from '../lib/errors/service-error.js';
 /** Length of a nonce, of a verifier's challenge, and of the hash of a session key. */
 const LENGTH = 32;
 
-/** @param record file written at boot; empty on a machine without a GPU */
-export function boottimeGpuEvidence(record: Uint8Array): GpuEvidence[] {
-  return record.length === 0
-    ? []
-    : [{ vendor: 'nvidia', format: 'nvidia-nvattest-boottime-json-v1', evidence: record }];
+/** Empty on a machine without a GPU. */
+export async function boottimeGpuEvidence(gpus: GpuSource): Promise<GpuEvidence[]> {
+  const record = await gpus.bootRecord();
+  return record === null ? [] : [record];
 }
 
 /**

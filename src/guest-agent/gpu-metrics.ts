@@ -10,8 +10,7 @@ export function gpuMetrics({ gpus, error, ccReady, ccEnabled, ageMs }: GpuSample
     type: 'gauge',
     samples: gpus.flatMap((gpu) => {
       const value = figure(gpu);
-      const labels = { index: String(gpu.index), uuid: gpu.uuid, pci_bus_id: gpu.pciBusId };
-      return value === undefined ? [] : [{ labels, value }];
+      return value === undefined ? [] : [{ labels: labelsOf(gpu), value }];
     }),
   });
   return [
@@ -23,6 +22,12 @@ export function gpuMetrics({ gpus, error, ccReady, ccEnabled, ageMs }: GpuSample
     ),
     gauge('dstack_gpu_cc_enabled', '1 when confidential mode is on.', flag(ccEnabled)),
     gauge('dstack_gpu_cc_ready', '1 when the confidential GPUs accept work.', flag(ccReady)),
+    {
+      name: 'dstack_gpu_info',
+      help: "Always 1. Its label pci_dsn is the card's serial number, which the host reads too.",
+      type: 'gauge',
+      samples: gpus.map((gpu) => ({ labels: { ...labelsOf(gpu), pci_dsn: gpu.pciDsn ?? '' }, value: 1 })),
+    },
     perGpu('utilization_percent', 'Share of the time in which the GPU computed.', (gpu) => gpu.utilizationGpu),
     perGpu(
       'memory_utilization_percent',
@@ -36,6 +41,10 @@ export function gpuMetrics({ gpus, error, ccReady, ccEnabled, ageMs }: GpuSample
     perGpu('power_usage_milliwatts', 'Power that the GPU draws.', (gpu) => gpu.powerUsageMw),
     perGpu('query_errors', 'Questions about the GPU that the driver did not answer.', (gpu) => gpu.errors.length),
   ];
+}
+
+function labelsOf({ index, uuid, pciBusId }: GpuReading): Record<string, string> {
+  return { index: String(index), uuid, pci_bus_id: pciBusId };
 }
 
 function flag(value: boolean | undefined): number | null {

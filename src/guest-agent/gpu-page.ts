@@ -36,7 +36,7 @@ export function createGpuPage(options: GpuPageOptions): GetGpuPage {
     return {
       ...page(attestation, challenge, now() - begunAt, options),
       gpuEvidence: bound.evidence,
-      boottimeGpuEvidence: boottimeGpuEvidence(await gpus.bootRecord()),
+      boottimeGpuEvidence: await boottimeGpuEvidence(gpus),
     };
   };
 }

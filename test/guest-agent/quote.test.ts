@@ -213,7 +213,7 @@ describe('createInfo', () => {
     if (platform.kind !== 'tdx') throw new Error('not TDX');
     const { mrTd, rtmrs } = tdReportOf(platform.quote);
     expect(hex(info.app.mrAggregated)).toBe(hex(sha256(Buffer.concat([mrTd, ...rtmrs]))));
-    expect(hex(info.app.deviceId)).toBe('e3b0c44298fc1c149afbf4c8996fb92427ae41e4649b934ca495991b7852b855');
+    expect(hex(info.app.deviceId)).toBe('d29dfc0a2eb3e652e8e32dd66cfd94f6cf36e40d7c69b453e2a924d8eac86d99');
     expect(JSON.parse(info.keyProviderInfo)).toMatchObject({ name: 'kms' });
     const tcb = JSON.parse(info.tcbInfo) as Record<string, unknown>;
     expect(Object.keys(tcb)).toEqual([

@@ -13,6 +13,8 @@ export interface GpuReading {
   readonly index: number;
   readonly uuid: string;
   readonly pciBusId: string;
+  /** The card's serial number; missing or "" if it is not known. */
+  readonly pciDsn?: string;
   /** Percent. */
   readonly utilizationGpu?: number;
   readonly utilizationMemory?: number;
@@ -40,8 +42,8 @@ export interface GpuSource {
    * @throws EvidenceSourceError NOT_THIS_PLATFORM on a machine without GPUs that sign; else as an EvidenceSource
    */
   collect(nonce: Uint8Array, options?: EvidenceOptions): Promise<readonly GpuEvidence[]>;
-  /** The record of their attestation at boot, to the byte; empty without one. Never fails. */
-  bootRecord(): Promise<Uint8Array>;
+  /** The record of their attestation at boot, to the byte; null without one. Never fails. */
+  bootRecord(): Promise<GpuEvidence | null>;
   /**
    * Their load now; null on a machine without GPUs. With a hung driver it may never settle.
    * @throws EvidenceSourceError

@@ -64,7 +64,7 @@ export function appInfo(verified: VerifiedAttestation, options: AppInfoOptions):
 }
 
 /**
- * The same for unverified evidence: for display, and for an agent that describes itself. The device is not known then,
+ * The same for unverified evidence: for display, and for an agent that describes itself. It does not read the device,
  * so except on SEV-SNP its id is the SHA-256 of no bytes. V1 evidence may embed a whole system configuration.
  * @throws VerificationError VM_CONFIG_MALFORMED, EVENT_LOG_MALFORMED, QUOTE_MALFORMED, NSM_DOCUMENT_MALFORMED,
  *   SNP_REPORT_MALFORMED, MR_CONFIG_MALFORMED, TPM_PCR_MISSING

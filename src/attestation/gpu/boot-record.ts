@@ -2,6 +2,7 @@ import { equalBytes } from '../../lib/encoding/bytes.js';
 import { JsonFields } from '../../lib/encoding/json-fields.js';
 import { sha256 } from '../../lib/crypto/sha256.js';
 import { VerificationError } from '../../lib/errors/verification-error.js';
+import type { GpuEvidence } from '../evidence/gpu-source.js';
 import { assertProtected, type GpuBootEvent, weakStates } from './boot-event.js';
 import { MAX_DEVICES } from './evidence.js';
 
@@ -61,4 +62,10 @@ function fieldsOf(bytes: Uint8Array): JsonFields {
 
 function malformed(detail: string, options?: { readonly cause?: unknown }): VerificationError {
   return new VerificationError('GPU_BOOT_RECORD_MALFORMED', `boot record of the GPUs: ${detail}`, options);
+}
+
+/** A record with the label under which agents hand it out. */
+export function bootRecordEvidence(record: Uint8Array, ccMode: GpuBootEvent['ccMode']): GpuEvidence {
+  const format = ccMode === 'on' ? 'nvidia-nvattest-boottime-json-v1' : 'nvidia-nvattest-boottime-ppcie-json-v1';
+  return { vendor: 'nvidia', format, evidence: record };
 }

@@ -2,12 +2,13 @@ import { existsSync } from 'node:fs';
 import { readdir, readFile } from 'node:fs/promises';
 import { join } from 'node:path';
 import type { GpuSource } from '../../attestation/evidence/gpu-source.js';
-import { MAX_BOOT_RECORD } from '../../attestation/gpu/boot-record.js';
+import { bootRecordEvidence, MAX_BOOT_RECORD } from '../../attestation/gpu/boot-record.js';
 import { EvidenceSourceError } from '../../lib/errors/evidence-source-error.js';
 import { readWholeFile } from '../../lib/files/read-file.js';
 import { loadNative } from '../../native/loader.js';
 import { noGpuEvidence } from './no-gpus.js';
 import { encodeBundle, nvidiaEvidence } from './nvidia-bundle.js';
+import { pciSerialNumber } from './pci-serial.js';
 
 /** By NVML's number. The name is only a hint: verifiers take the model from the certificates. */
 const ARCHITECTURES: Readonly<Record<number, string>> = { 9: 'HOPPER', 10: 'BLACKWELL', 13: 'RUBIN' };
@@ -19,7 +20,7 @@ export const GPU_DEFAULTS = {
   /** Places of NVIDIA's tool, and of the driver's library. The first that exists is used. */
   nvattest: ['/usr/bin/nvattest', '/usr/local/bin/nvattest'],
   nvml: ['lib/x86_64-linux-gnu', 'lib/aarch64-linux-gnu', 'lib64', 'lib'].map((lib) => `/usr/${lib}/libnvidia-ml.so.1`),
-  bootRecord: '/run/nvidia-gpu-attestation/attestation.out',
+  bootRecords: '/run/nvidia-gpu-attestation',
   /** Milliseconds after which a collection is given up. Callers leave earlier, at their own deadlines. */
   timeoutMs: 300_000,
   /** The same for a reading of their load. */
@@ -30,7 +31,7 @@ export const GPU_DEFAULTS = {
 
 /** The NVIDIA GPUs of this machine. They are looked for at each call: the driver may be loaded after the agent. */
 export function deviceGpus(options = GPU_DEFAULTS): GpuSource {
-  const { driver, nvattest, nvml, bootRecord, timeoutMs } = options;
+  const { driver, nvattest, nvml, bootRecords, timeoutMs } = options;
   return {
     async collect(nonce) {
       if (!existsSync(driver)) throw noGpuEvidence("NVIDIA's driver is not loaded");
@@ -43,8 +44,14 @@ export function deviceGpus(options = GPU_DEFAULTS): GpuSource {
       if (library === undefined) throw noGpuEvidence('this image has neither nvattest nor libnvidia-ml.so.1');
       return [nvidiaEvidence(await askNvml(library, nonce, timeoutMs))];
     },
-    // An unreadable record must not cost an application its keys or quotes. Verifiers refuse GPUs without one.
-    bootRecord: () => readWholeFile(bootRecord, MAX_BOOT_RECORD).catch(() => new Uint8Array()),
+    async bootRecord() {
+      // A boot in Protected PCIe mode writes both files, and measures the first.
+      const isPpcie = existsSync(join(bootRecords, 'ppcie-attestation.out'));
+      const path = join(bootRecords, isPpcie ? 'ppcie-attestation.out' : 'attestation.out');
+      // An unreadable record must not cost an application its keys or quotes. Verifiers refuse GPUs without one.
+      const record = await readWholeFile(path, MAX_BOOT_RECORD).catch(() => new Uint8Array());
+      return record.length === 0 ? null : bootRecordEvidence(record, isPpcie ? 'ppcie' : 'on');
+    },
     async figures() {
       if (!existsSync(driver)) {
         if (!(await hasNvidiaCard(options.pciDevices))) return null;
@@ -53,7 +60,12 @@ export function deviceGpus(options = GPU_DEFAULTS): GpuSource {
       const library = nvml.find((path) => existsSync(path));
       if (library === undefined) throw new EvidenceSourceError('DEVICE_ABSENT', 'this image has no libnvidia-ml.so.1');
       const { readNvmlFigures } = await import('./nvml-figures.js');
-      return readNvmlFigures(library, options.figuresTimeoutMs);
+      const figures = await readNvmlFigures(library, options.figuresTimeoutMs);
+      const gpus = await Array.fromAsync(figures.gpus, async (gpu) => ({
+        ...gpu,
+        pciDsn: await pciSerialNumber(options.pciDevices, gpu.pciBusId),
+      }));
+      return { ...figures, gpus };
     },
   };
 }

@@ -5,7 +5,7 @@ import { EvidenceSourceError } from '../../lib/errors/evidence-source-error.js';
 export function noGpus(reason: string): GpuSource {
   return {
     collect: () => Promise.reject(noGpuEvidence(reason)),
-    bootRecord: async () => new Uint8Array(),
+    bootRecord: async () => null,
     figures: async () => null,
   };
 }

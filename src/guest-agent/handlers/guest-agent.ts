@@ -112,7 +112,8 @@ export const GUEST_AGENT_ROWS: AgentRows<typeof GuestAgent, GuestAgentDependenci
   gpuInfo: {
     group: 'evidence',
     v0: 'absent',
-    rpc: ({ gpus }) => anonymous(async () => ({ attestation: Buffer.from(await gpus.bootRecord()).toString('utf8') })),
+    rpc: ({ gpus }) =>
+      anonymous(async () => ({ attestation: Buffer.from((await gpus.bootRecord())?.evidence ?? []).toString('utf8') })),
   },
 
   emitEvent: {

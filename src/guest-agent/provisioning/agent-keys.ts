@@ -238,7 +238,7 @@ function kmsClient(
     insecureAllowUnattestedKms: provisioning.insecureAllowUnattestedKms,
     bindSession: provisioning.bindSession,
     launchTicket: sys.launchTicket,
-    gpuBootRecord: () => gpus.bootRecord(),
+    gpuBootRecord: async () => (await gpus.bootRecord())?.evidence ?? new Uint8Array(),
     openTransport,
     clock,
     random,

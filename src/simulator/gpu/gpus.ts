@@ -1,5 +1,6 @@
 import { randomBytes } from 'node:crypto';
 import type { GpuReading, GpuSource } from '../../attestation/evidence/gpu-source.js';
+import { bootRecordEvidence } from '../../attestation/gpu/boot-record.js';
 import type { GpuAnswers, GpuQuestion } from '../../attestation/gpu/options.js';
 import { certificateQuestions, GpuMemory, ReferenceQuestion } from '../../attestation/gpu/questions.js';
 import { recordedGpuAnswer } from '../../attestation/gpu/recorded-answers.js';
@@ -91,7 +92,7 @@ export function createDevelopmentGpus({
     boot,
     source: {
       collect: async (nonce) => [nvidiaEvidence(collect(nonce))],
-      bootRecord: async () => boot.record,
+      bootRecord: async () => bootRecordEvidence(boot.record, 'on'),
       figures: async () => ({
         gpus: range(0, count).map((index) => idleGpu(seed, index)),
         ccReady: true,

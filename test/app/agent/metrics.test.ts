@@ -36,7 +36,7 @@ function withNvml(mode: string): ReturnType<typeof start> {
   copyFileSync(library(), join(path, 'nvml.so'));
   writeFileSync(join(path, 'mode'), mode);
   cleanups.push(() => writeFileSync(join(path, 'mode'), ''));
-  const gpus = deviceGpus({ ...GPU_DEFAULTS, driver: path, nvml: [join(path, 'nvml.so')] });
+  const gpus = deviceGpus({ ...GPU_DEFAULTS, driver: path, pciDevices: path, nvml: [join(path, 'nvml.so')] });
   const plain = { simulatorForm: false, measuresProvisioning: false, banner: [], collateral: null };
   return start(0, { platform: { evidence: machineOf(testApp('with GPUs')), gpus, ...plain } });
 }
@@ -91,6 +91,7 @@ it("gives the host and the scraper the driver's figures", async () => {
     dstack_gpu_cc_ready: 1,
     dstack_gpu_cc_enabled: 1,
     dstack_gpu_sample_age_seconds: expect.any(Number),
+    [`dstack_gpu_info${second.replace('}', ',pci_dsn=""}')}`]: 1,
     [`dstack_gpu_utilization_percent${second}`]: 37,
     [`dstack_gpu_memory_utilization_percent${second}`]: 12,
     [`dstack_gpu_memory_total_bytes${second}`]: 80 * 2 ** 30,

@@ -23,7 +23,7 @@ const at = (name: string): string => join(folder, name);
 beforeEach(async () => void (folder = await scratch()));
 
 function source(changes: Partial<typeof GPU_DEFAULTS> = {}): GpuSource {
-  const places = { nvattest: [at('nvattest')], nvml: ['/nowhere', at('nvml.so')], bootRecord: at('record') };
+  const places = { nvattest: [at('nvattest')], nvml: ['/nowhere', at('nvml.so')], bootRecords: folder };
   return deviceGpus({ ...GPU_DEFAULTS, driver: folder, ...places, timeoutMs: 10_000, ...changes });
 }
 
@@ -44,9 +44,21 @@ it('says what a machine without GPUs lacks', async () => {
 
 it('hands out the boot record to the byte, once there is one', async () => {
   const gpus = source();
-  expect(await gpus.bootRecord()).toHaveLength(0);
-  writeFileSync(at('record'), GPUS.boot.record);
-  expect(await gpus.bootRecord()).toEqual(GPUS.boot.record);
+  expect(await gpus.bootRecord()).toBeNull();
+  writeFileSync(at('attestation.out'), GPUS.boot.record);
+  expect(await gpus.bootRecord()).toMatchObject({
+    format: 'nvidia-nvattest-boottime-json-v1',
+    evidence: GPUS.boot.record,
+  });
+});
+
+it('prefers the record that a boot in Protected PCIe mode has measured', async () => {
+  const measured = JSON.stringify({ gpu_output: Buffer.from(GPUS.boot.record).toString('hex'), nvswitch_output: '' });
+  writeFileSync(at('attestation.out'), GPUS.boot.record);
+  writeFileSync(at('ppcie-attestation.out'), measured);
+  const record = await source().bootRecord();
+  expect(record?.format).toBe('nvidia-nvattest-boottime-ppcie-json-v1');
+  expect(Buffer.from(record?.evidence ?? []).toString()).toBe(measured);
 });
 
 describe('through nvattest', () => {

@@ -31,6 +31,7 @@ const FIRST = {
   index: 0,
   uuid: 'GPU-5f9c0000-0000-0000-0000-000000000000',
   pciBusId: '00000000:01:00.0',
+  pciDsn: '',
   utilizationGpu: 0,
   powerUsageMw: 70_100,
   errors: [],
@@ -40,6 +41,7 @@ const SECOND = {
   index: 1,
   uuid: 'GPU-5f9c0000-0000-0000-0000-000000000001',
   pciBusId: '00000000:02:00.0',
+  pciDsn: '',
   utilizationGpu: 37,
   errors: ['NVML, power: Not Supported (3)'],
 };
@@ -55,7 +57,7 @@ it('does not load the library into this process', async () => {
 });
 
 it('reads the others when one GPU is lost', async () => {
-  const lost = { index: 0, uuid: '', pciBusId: '', errors: ['NVML, device: GPU is lost (15)'] };
+  const lost = { index: 0, uuid: '', pciBusId: '', pciDsn: '', errors: ['NVML, device: GPU is lost (15)'] };
   expect((await figures('lost'))?.gpus).toEqual([lost, SECOND]);
 });
 

@@ -60,7 +60,7 @@ describe('createInfo', () => {
     expect(hex(info.app.composeHash)).toBe('c143116fef3940e7f776bfc0919c256232ae5338a6e948c96b711e0b2383483a');
     expect(hex(info.app.osImageHash)).toBe('e61be43dd1cc6a6f5edefd7c51b608983780839b0000ce60dd99737dcffe09b9');
     expect(hex(info.app.mrAggregated)).toBe('85334a62c97d0f8bf82d0245d31b539d17a2d7c258e2a13efc928aaea0e107cb');
-    expect(hex(info.app.deviceId)).toBe('e3b0c44298fc1c149afbf4c8996fb92427ae41e4649b934ca495991b7852b855');
+    expect(hex(info.app.deviceId)).toBe('c07347d88ac7ef3d42d02ceb80a0e3ac66981cf7382f72d0692ec591ea58cf1f');
     expect(JSON.parse(info.keyProviderInfo)).toMatchObject({ name: 'kms' });
     const tcb = JSON.parse(info.tcbInfo) as Record<string, unknown>;
     expect(Object.keys(tcb)).toEqual([

@@ -1,6 +1,7 @@
 import { create, type DescService } from '@bufbuild/protobuf';
 import { describe, expect, it } from 'vitest';
 import { DstackGuest } from '../../../gen/dstack/guest/v1/guest_pb.js';
+import { bootRecordEvidence } from '../../../src/attestation/gpu/boot-record.js';
 import { Worker as WorkerV1 } from '../../../gen/dstack/guest/v1/worker_pb.js';
 import { GuestAgent } from '../../../gen/dstack/guestagent/v1/guest_agent_pb.js';
 import { Tappd } from '../../../gen/dstack/guestagent/v1/tappd_pb.js';
@@ -77,7 +78,7 @@ describe('the services of the agent', () => {
 
 it.each([true, false])('Attest hands out the GPU evidence of the boot if asked: %j', async (asked) => {
   const record = Buffer.from('{"evidence": "\u00ff"}', 'latin1');
-  const services = { ...agent, gpus: { ...agent.gpus, bootRecord: async () => record } };
+  const services = { ...agent, gpus: { ...agent.gpus, bootRecord: async () => bootRecordEvidence(record, 'on') } };
   const { bindings } = guestV1Service({ ...services, domainKeys: createDomainKeyDeriver(fixtureKeys()) });
   const attest = bindings.find(({ method }) => method.name === 'Attest');
   const call = { caller: { peer: { kind: 'unix' } }, waitMs: 1000 } as unknown as CallContext;

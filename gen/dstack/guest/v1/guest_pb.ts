@@ -431,7 +431,7 @@ export type InfoResponse = Message<"dstack.guest.v1.InfoResponse"> & {
   instanceId: Uint8Array;
 
   /**
-   * Device id, SHA-256, 32 bytes. Except on SEV-SNP it is the same constant on every machine, so never put it into a policy.
+   * Device id, SHA-256, 32 bytes. It is not verified, so take the id for a policy from a verdict.
    *
    * @generated from field: bytes device_id = 6;
    */

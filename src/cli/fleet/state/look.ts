@@ -4,15 +4,12 @@
 import { Admin, type RootEpochsResponse } from '../../../../gen/dstack/kms/v1/admin_pb.js';
 import type { GetMetaResponse } from '../../../../gen/dstack/kms/v1/kms_pb.js';
 import { Onboard } from '../../../../gen/dstack/kms/v1/onboard_pb.js';
-import { claimedPpid } from '../../../attestation/dcap/pck-chain.js';
-import { parseSnpReport } from '../../../attestation/sev-snp/report.js';
-import { parseQuote } from '../../../attestation/tdx/quote.js';
+import { claimedDeviceId } from '../../../attestation/evidence/claimed-device-id.js';
 import { aggregatedMeasurement } from '../../../attestation/wire/aggregated-measurement.js';
 import { decodeAttestation } from '../../../attestation/wire/decode.js';
 import { checkKmsUsage } from '../../../client/kms-server-trust.js';
 import { attestationIn } from '../../../kms/keys/rpc-certificate.js';
 import { verifyP256 } from '../../../lib/crypto/p256.js';
-import { sha256 } from '../../../lib/crypto/sha256.js';
 import { hex } from '../../../lib/encoding/hex.js';
 import { DstackError, messageChain, orNull } from '../../../lib/errors/base.js';
 import { parseCertificate } from '../../../lib/x509/certificate.js';
@@ -144,7 +141,7 @@ async function lookAtServing(fleet: FleetFile, machine: Machine, health: MainAns
     rootEpoch,
     isReady,
     evidence,
-    host: evidence && orNull(DstackError, () => claimedDeviceId(evidence)),
+    host: evidence && orNull(DstackError, () => hex(claimedDeviceId(decodeAttestation(evidence).platform))),
     id,
     shownLog: meta?.auditCheckpoint ? hex(meta.auditCheckpoint.log) : null,
     policyDigest: digest ?? digestIn(meta),
@@ -327,11 +324,4 @@ function unverifiedRootText(fleet: FleetFile, url: string): string {
   // No root is adopted while a leaked one is being replaced.
   if (isReplacingRoot(recordsOf(fleet).leak)) return `${oldFolder}, and begin the steps after the leak again there`;
   return `${oldFolder}. Otherwise, if that root is yours, set root_ca in ${fleet.path} to the path of a copy of its CA certificate that you have verified, and run \`dstack fleet apply\`. See "Adopt a fleet" in docs/guides/run-a-kms.md`;
-}
-
-/** The device id that the evidence claims, or null on a platform that names none. */
-function claimedDeviceId(evidence: Uint8Array): string | null {
-  const { platform } = decodeAttestation(evidence);
-  if (platform.kind === 'sev-snp') return hex(sha256(parseSnpReport(platform.report).chipId));
-  return 'quote' in platform ? hex(sha256(claimedPpid(parseQuote(platform.quote)))) : null;
 }

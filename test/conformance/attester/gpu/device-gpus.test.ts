@@ -17,7 +17,7 @@ const at = (name: string): string => join(folder, name);
 beforeEach(async () => void (folder = await scratch()));
 
 function source(changes: Partial<typeof GPU_DEFAULTS> = {}): GpuSource {
-  const places = { nvattest: [at('nvattest')], nvml: ['/nowhere', at('nvml.so')], bootRecord: at('record') };
+  const places = { nvattest: [at('nvattest')], nvml: ['/nowhere', at('nvml.so')], bootRecords: folder };
   return deviceGpus({ ...GPU_DEFAULTS, driver: folder, ...places, timeoutMs: 10_000, ...changes });
 }
 
