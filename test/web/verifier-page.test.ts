@@ -235,6 +235,7 @@ test(
       await choose(page, 'measurements', [await saved('images.json', JSON.stringify(measurements))]);
       expect(await expecting({})).toMatchObject({ ...SIMULATED, rows: { KMS: expect.stringMatching(/^Passed/) } });
       expect(await text(page, 'facts')).toContain(published.appId);
+      expect(await text(page, 'facts')).toMatch(/app epoch\s*7/i);
       expect((await expecting({ kmsRoots: ['00'.repeat(91)] })).headline).toBe('Refused: keys from another KMS');
       expect((await expecting({ gpus: 1 })).summary).toMatch(/^REFUSED .*GPU/);
       await enter(page, 'accept', 'simulated');

@@ -11,7 +11,9 @@ import { clock, IMAGE, machineOf, SEED, testApp } from '../development-kms.js';
 export async function publishedApplication(provider: 'kms' | 'tpm' = 'kms') {
   const app = testApp('published');
   const keyProvider = { name: provider, id: 'c5'.repeat(91) };
-  const machine = machineOf(app, { app: { ...app, instanceId: Buffer.alloc(20), keyProvider, storageFs: 'ext4' } });
+  const machine = machineOf(app, {
+    app: { ...app, instanceId: Buffer.alloc(20), keyProvider, appEpoch: 7, storageFs: 'ext4' },
+  });
   return {
     evidence: encodeAttestation(await machine.attest(new Uint8Array(64))),
     published: {
