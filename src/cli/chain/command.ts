@@ -12,6 +12,7 @@ import type { EventReader } from './event-reader.js';
 import { type AskFolder, readSafeFile } from './explain.js';
 import { type Inputs, readInputs } from './inputs.js';
 import { NO_IMPLEMENTATION, registerImplementation } from './new-application.js';
+import { demandBootUnderRoot } from './new-keys.js';
 import { RATE_LIMIT_MS } from './newest-plan.js';
 import { atNewestBlock } from './newest-view.js';
 import { comingRows, compareNextRow, warnOfLapses } from './next-epoch.js';
@@ -108,7 +109,10 @@ async function register(
     await warnOfLapses(plan, kms, options);
     warnOfStranded(plan, await history());
   }
-  if (activate === true && rootEpoch !== undefined) await activateRoot(plan, kms, BigInt(rootEpoch), options, localCa);
+  if (activate === true && rootEpoch !== undefined) {
+    await activateRoot(plan, kms, BigInt(rootEpoch), options, localCa);
+    if (rootEpoch > kms.current) await demandBootUnderRoot(plan, kms, rootEpoch, options);
+  }
   if ((appId ?? newApp ?? composeHash ?? device ?? anyDevice) !== undefined)
     await registerApp(plan, kms, options, action);
   for (const warning of unwrittenPlatformRules('.', options)) plan.note('warning', 'platforms', warning);

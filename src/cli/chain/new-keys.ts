@@ -2,13 +2,15 @@
 import type { Hex } from '../../kms/policy/chain/abi.js';
 import { APP } from '../../kms/policy/chain/functions.js';
 import { hex } from '../../lib/encoding/hex.js';
+import { CommandError } from '../../lib/errors/command-error.js';
 import type { NewKeysOptions } from '../new-keys-options.js';
-import { bootsOnOldDisk, composeFilesOf, strandedVersions } from '../shared/project/new-keys.js';
+import { bootsOnOldDisk, composeFilesOf, strandedVersions, strandingRefusal } from '../shared/project/new-keys.js';
 import { listAllowed } from './allowed-entries.js';
 import { inParallel } from './in-parallel.js';
 import { entryChangeIn, LISTS, reaches } from './known-calls.js';
 import type { ChainOptions } from './options.js';
 import type { Plan } from './plan.js';
+import { publishedRoots } from './roots.js';
 import { appRows, isListed, type Rows } from './rows.js';
 
 export const KEEP_ROOT = 'A contract cannot keep an application on its root. Put the activation off';
@@ -74,4 +76,11 @@ export async function strandedByRoot(
     return strandedVersions({ appId, versions: [...versions.keys()], root: { pin, isActive: false } }, files, options);
   });
   return found.flat();
+}
+
+/** For `dstack chain register`. A fleet has a check of its own, which knows its leaks and its named applications. */
+export async function demandBootUnderRoot(plan: Plan, kms: Rows, epoch: number, options: ChainOptions): Promise<void> {
+  const pin = (await publishedRoots(plan))[epoch]?.ca.slice(2) ?? '';
+  const stranded = await strandedByRoot(plan, kms, pin, options);
+  if (stranded.length > 0) throw new CommandError('REFUSED', strandingRefusal(stranded, KEEP_ROOT).join('\n'));
 }

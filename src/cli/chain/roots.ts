@@ -6,10 +6,9 @@ import type { Hex } from '../../kms/policy/chain/abi.js';
 import { KMS } from '../../kms/policy/chain/functions.js';
 import { generationAt } from '../../kms/policy/chain/kms-contract.js';
 import { demandListedMaker } from '../shared/evidence/listed-maker.js';
-import { SEE_DISKS, strandingRefusal } from '../shared/project/new-keys.js';
+import { SEE_DISKS } from '../shared/project/new-keys.js';
 import { inParallel } from './in-parallel.js';
 import { ACTIVATE_ROOT, argumentsOf, REGISTER_ROOT, WITHDRAW_ROOT } from './known-calls.js';
-import { KEEP_ROOT, strandedByRoot } from './new-keys.js';
 import type { ChainOptions } from './options.js';
 import type { Plan } from './plan.js';
 import { listedIn, type Rows, rowsBetween } from './rows.js';
@@ -93,12 +92,11 @@ export async function compareRoots(plan: Plan, { current }: Rows, ca: Hex | null
 
 export async function activateRoot(
   plan: Plan,
-  kms: Rows,
+  { contract, current, last }: Rows,
   epoch: bigint,
   options: ChainOptions,
   localCa: Hex | null,
 ): Promise<void> {
-  const { contract, current, last } = kms;
   if (epoch === current) return plan.note('ok', SUBJECT, `root epoch ${epoch} is current`);
   if (epoch !== current + 1n || epoch > last)
     throw new CommandError(
@@ -112,8 +110,7 @@ export async function activateRoot(
       '--activate needs the --os-image, --mr-aggregated and --kms-device that serve the new epoch',
     );
   const [, , , hash] = await plan.view.head.read(contract, KMS.rootEpoch(epoch));
-  const published = await publishedRoots(plan);
-  const held = published.findIndex(({ ca }) => ca === localCa);
+  const held = (await publishedRoots(plan)).findIndex(({ ca }) => ca === localCa);
   if (localCa !== null && held < epoch)
     return plan.note(
       'failed',
@@ -121,8 +118,6 @@ export async function activateRoot(
       `the key directory does not end with the root that is registered as epoch ${epoch}, and an activation cannot be undone. ` +
         `Fetch that root (see dstack kms epochs). If no replica has it, dstack chain revoke --root-epoch ${last} prints popRootEpoch, which withdraws it`,
     );
-  const stranded = await strandedByRoot(plan, kms, published[Number(epoch)]?.ca.slice(2) ?? '', options);
-  if (stranded.length > 0) throw new CommandError('REFUSED', strandingRefusal(stranded, KEEP_ROOT).join('\n'));
   if (localCa === null)
     plan.note(
       'warning',

@@ -38,7 +38,7 @@ export function stay(options: PolicyOptions): Promise<CommandResult> {
     const notes = [`A stay on root epoch ${epoch} lasts until \`dstack policy move\` ends it.`];
     if (gateway.length > 0)
       notes.push(
-        `The gateway stays too. If that root has leaked, end its stay with \`dstack policy move --app-id ${gatewayOf(policy)}\`.`,
+        `The gateway stays too. If that root has leaked, end its stay with \`dstack policy move --app-id ${gatewayOf(policy)} --fresh-disk\`.`,
       );
     if (epoch < shown)
       notes.push(
