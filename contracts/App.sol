@@ -28,7 +28,7 @@ abstract contract App is Lists {
         return verdict(objection(m, 0));
     }
 
-    function objection(Machine calldata m, uint256 row) internal view returns (string memory) {
+    function objection(Machine calldata m, uint256 row) internal view virtual returns (string memory) {
         if (requireTcbUpToDate && !same(m.tcbStatus, "UpToDate")) return "TCB status is not up to date";
         if (!listed[List.Compose][row][m.composeHash]) return "Compose hash not allowed";
         return allowAnyDevice || listed[List.Device][row][m.deviceId] ? "" : "Device not allowed";
@@ -47,9 +47,10 @@ contract OldApp is App {
     }
 }
 
-/// Answers as DstackApp does since dstack 0.6.4.
+/// Answers as DstackApp does in dstack 0.6.9.
 contract EpochApp is App, Restrictions {
     uint256 public currentAppEpoch;
+    bool private needsImage;
 
     function allowedComposeHashesAtEpoch(uint256 e, bytes32 v) external view returns (bool) {
         return listed[List.Compose][e][v];
@@ -65,6 +66,10 @@ contract EpochApp is App, Restrictions {
     function addDeviceAtEpoch(uint256 e, bytes32 v) external { fill(List.Device, e, e, v, true); }
     function removeDeviceAtEpoch(uint256 e, bytes32 v) external { fill(List.Device, e, e, v, false); }
     function removeDeviceAtEpochs(uint256 a, uint256 b, bytes32 v) external { fill(List.Device, a, b, v, false); }
+    function allowAnyOsImage() external view returns (bool) { return !needsImage; }
+    function setAllowAnyOsImage(bool any) external onlyOwner { needsImage = !any; }
+    function allowedOsImagesAtEpoch(uint256 e, bytes32 v) external view returns (bool) { return listed[List.Image][e][v]; }
+    function addOsImageHashAtEpoch(uint256 e, bytes32 v) external { fill(List.Image, e, e, v, true); }
     function addLaunchTicket(bytes32 v, string calldata) external { set(List.Ticket, 0, v, true); }
     function requireLaunchTicket() external view returns (bool) { return needsTicket; }
     function setRequireLaunchTicket(bool required) external onlyOwner { needsTicket = required; }
@@ -90,9 +95,14 @@ contract EpochApp is App, Restrictions {
         if (same(a.reason, "")) (a.allowed, a.reason) = verdict(variantObjection(q));
     }
 
+    function objection(Machine calldata m, uint256 row) internal view override returns (string memory reason) {
+        reason = super.objection(m, row);
+        if (same(reason, "") && needsImage && !listed[List.Image][row][m.osImageHash]) return "OS image not allowed by app";
+    }
+
     function fill(List list, uint256 first, uint256 last, bytes32 value, bool on) private {
         require(first <= last && last <= currentAppEpoch + 1, "Invalid app epoch range");
-        bytes32 policy = list == List.Compose ? keccak256("compose-hash") : keccak256("device");
+        bytes32 policy = list == List.Compose ? keccak256("compose-hash") : keccak256(list == List.Device ? bytes("device") : bytes("os-image"));
         for (; first <= last; first++) {
             set(list, first, value, on);
             emit EpochPolicyChanged(policy, value, first, on);

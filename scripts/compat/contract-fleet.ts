@@ -25,8 +25,8 @@ interface Site {
   boot(letter: string): Promise<void>;
 }
 
-export function writeContractFleet(release: Checkout): Promise<void> {
-  return withSite(release, async (site) => {
+export async function writeContractFleet(release: Checkout): Promise<void> {
+  await withSite(release, async (site) => {
     const { chain, fleet } = site;
     const send = async (number: number): Promise<void> => {
       const file = `${UNDER_CONTRACT}/changes/${number}.json`;
@@ -51,10 +51,9 @@ export function writeContractFleet(release: Checkout): Promise<void> {
     for (const version of [1, 2]) await writeClient(release, site, version);
     await keyOf(fleet, 'web-1');
     await fleet.run('backup');
-  }).then(() => {
-    // These describe the recording machine.
-    for (const name of globSync(`${UNDER_CONTRACT}/*.log`)) rmSync(name);
   });
+  // These describe the recording machine.
+  for (const name of globSync(`${UNDER_CONTRACT}/*.log`)) rmSync(name);
 }
 
 export async function readContractFleet(checkout: Checkout, observer: Observer): Promise<void> {

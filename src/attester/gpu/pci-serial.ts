@@ -22,7 +22,7 @@ export async function pciSerialNumber(pciDevices: string, busId: string): Promis
   for (let [at, count] = [FIRST_CAPABILITY, 0]; at >= FIRST_CAPABILITY && count < MAX_CAPABILITIES; count++) {
     const header = (await read(at, 4))?.readUInt32LE() ?? 0;
     if ((header & 0xffff) === SERIAL_NUMBER)
-      return (await read(at + 4, 8))?.reverse().toString('hex').match(/../g)?.join('-') ?? '';
+      return (await read(at + 4, 8))?.toString('hex').match(/../g)?.toReversed().join('-') ?? '';
     at = header === 0xffff_ffff ? 0 : (header >>> 20) & 0xffc;
   }
   return '';

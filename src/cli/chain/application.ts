@@ -19,12 +19,8 @@ const INTERFACES = (['0x1e079198', '0xc396c1b0'] as const).map((id) =>
   contractFunction<[Hex], boolean>('supportsInterface(bytes4)', 'bool')(id),
 );
 
-/** Rules that refuse a machine although all its entries are there. */
-const RESTRICTIONS = [
-  ['requireTcbUpToDate()', true, 'requires the TCB status UpToDate, which Nitro does not have'],
-  ['requireLaunchTicket()', true, 'requires a launch ticket'],
-  ['allowAnyTeeVariant()', false, 'allows only some platforms'],
-] as const;
+const HAS_IMAGE = contractFunction<[bigint, Hex], boolean>('allowedOsImagesAtEpoch(uint256,bytes32)', 'bool');
+const ALLOWS_ANY_IMAGE = contractFunction<[], boolean>('allowAnyOsImage()', 'bool')();
 
 export async function registerApp(
   plan: Plan,
@@ -52,9 +48,6 @@ export async function registerApp(
     plan.add('owner', appId, ANY_DEVICE, true);
   if (!allowsAny && device === undefined && composeHash !== undefined)
     plan.note('warning', 'device', 'not checked: only listed devices are allowed; give --device');
-  for (const [getter, value, rule] of RESTRICTIONS)
-    if ((await head.probe(appId, contractFunction(getter, 'bool')())) === value)
-      plan.note('warning', 'application', rule);
   if (activate && appEpoch !== undefined && appEpoch !== Number(rows.current)) {
     if (appEpoch < rows.current)
       throw new CommandError('REFUSED', `app epoch ${rows.current} is current, and epochs do not go back`);
@@ -64,11 +57,28 @@ export async function registerApp(
         'USAGE',
         '--activate needs the --compose-hash and --device that get keys in the new epoch',
       );
+    await demandImagesInNextEpoch(plan, rows);
     const stranded = await strandedByAppEpoch(plan, kms, rows, options);
     if (stranded.length > 0) throw new CommandError('REFUSED', strandingRefusal(stranded, KEEP_APP_EPOCH).join('\n'));
     for (const step of stepsAfter(options)) plan.note('warning', 'application', `once that epoch is current: ${step}`);
     await warnOfLapses(plan, rows, options);
     plan.add('owner', appId, ADVANCE_APP, rows.current);
+  }
+}
+
+/** No contract can be asked about an epoch before it is current, and an application's own list of OS images begins empty in each. */
+async function demandImagesInNextEpoch(plan: Plan, { contract, current }: Rows): Promise<void> {
+  const { head } = plan.view;
+  if ((await head.probe(contract, ALLOWS_ANY_IMAGE)) !== false) return;
+  const images = (await plan.historyOf(contract)).changes.filter(({ list }) => list.option === 'osImage');
+  for (const image of images) {
+    const has = async (row: bigint): Promise<boolean> =>
+      (await head.probe(contract, HAS_IMAGE(row, image.value))) === true;
+    if ((await has(current)) && !(await has(current + 1n)))
+      throw new CommandError(
+        'REFUSED',
+        `the application allows only its own OS images, and app epoch ${current + 1n} lacks ${image.value}: first call addOsImageHashAtEpoch on ${contract}, or remove that image from app epoch ${current}`,
+      );
   }
 }
 

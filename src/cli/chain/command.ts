@@ -8,6 +8,7 @@ import { addEntries } from './add-entries.js';
 import { listAllowed } from './allowed-entries.js';
 import { isApplication, registerApp, revokeApp } from './application.js';
 import { cancelAdditions, cancelRoot } from './cancellations.js';
+import { askContracts } from './decisions.js';
 import type { EventReader } from './event-reader.js';
 import { type AskFolder, readSafeFile } from './explain.js';
 import { type Inputs, readInputs } from './inputs.js';
@@ -115,6 +116,7 @@ async function register(
   }
   if ((appId ?? newApp ?? composeHash ?? device ?? anyDevice) !== undefined)
     await registerApp(plan, kms, options, action);
+  await askContracts(plan, kms, options, action === 'check');
   for (const warning of unwrittenPlatformRules('.', options)) plan.note('warning', 'platforms', warning);
 }
 
