@@ -3,14 +3,10 @@ import { join } from 'node:path';
 import { expect, it, onTestFinished } from 'vitest';
 import { scratch } from '../support/native/addon.js';
 import { copyPackedSources, packedFiles, root } from '../support/packed-package.js';
-import { blocksOf, examplesOf, follow } from '../support/page.js';
+import { follow } from '../support/page.js';
 import { sparePort } from '../../src/cli/dev/free-port.js';
 
 const PAGE = 'docs/guides/quick-start.md';
-const commandsOf = (page: string): string[] =>
-  blocksOf(page)
-    .flatMap(examplesOf)
-    .map(({ command }) => command);
 
 async function checkExample(port: string): Promise<void> {
   // A verifier page on another site can read evidence and its errors, and nothing else.
@@ -31,7 +27,7 @@ async function checkExample(port: string): Promise<void> {
 }
 
 it('leads from a Compose file to a verified application with its key and secret', async () => {
-  // The README has the first six commands run inside the clone, in this folder.
+  // A reader may run the commands inside the clone, in this folder.
   const clone = await scratch();
   await copyPackedSources(clone);
   const packed = await packedFiles(clone);
@@ -59,12 +55,3 @@ it('leads from a Compose file to a verified application with its key and secret'
   const ignored = readFileSync(join(root, '.gitignore'), 'utf8').split('\n');
   expect(made.filter((name) => !ignored.includes(`/examples/*/${name}`))).toEqual([]);
 }, 180_000);
-
-it('takes six commands, which the README repeats', () => {
-  // The first copies the SDK, which a program inside the clone finds by itself.
-  const path = commandsOf(PAGE).slice(1, 7);
-  expect(path.at(-1)).toMatch(/^dstack verify/);
-  // The README loads the variables once more, in its third terminal.
-  const repeated = commandsOf('README.md').slice(-7).toSpliced(5, 1);
-  expect(repeated.map((line) => line.replace('npm start --', 'dstack dev'))).toEqual(path);
-});

@@ -1,31 +1,25 @@
-import { copyFileSync, readFileSync, symlinkSync } from 'node:fs';
+import { execFileSync } from 'node:child_process';
 import { join } from 'node:path';
 import { expect, it, onTestFinished } from 'vitest';
+import { sparePort } from '../../src/cli/dev/free-port.js';
 import { scratch } from '../support/native/addon.js';
 import { blocksOf, follow } from '../support/page.js';
 
 const checkout = join(import.meta.dirname, '../..');
 
-it('the README leads to a quote with curl, a key with the SDK, and the checks', async () => {
-  // Imports resolve here as in a clone, and the example is not written into the checkout.
+it('the README leads to a key with curl, a verdict, and a key with the SDK', async () => {
   const folder = await scratch();
-  copyFileSync(join(checkout, 'package.json'), join(folder, 'package.json'));
-  for (const name of ['dist', 'node_modules']) symlinkSync(join(checkout, name), join(folder, name));
-  const own = { '-- --once': '--once', 'npm start': `npm --prefix ${checkout} start -- --kms-port 0 --agent-port 0` };
+  const port = await sparePort();
+  const own = {
+    'npm start': `npm --prefix ${checkout} start -- --kms-port 0 --agent-port ${port}`,
+    ':8090': `:${port}`,
+    // The page shows the warning, which goes to standard error.
+    'expect.json --dev': 'expect.json --dev 2>&1',
+  };
   onTestFinished(await follow('README.md', { folder, env: { HOME: folder }, own }));
+
+  const snippet = blocksOf('README.md').find(({ language }) => language === 'js')?.text;
+  const shell = '. ~/.dstack-dev/env && node --input-type=module -e "$0"';
+  const options = { cwd: checkout, env: { ...process.env, HOME: folder }, encoding: 'utf8' } as const;
+  expect(execFileSync('bash', ['-c', shell, `${snippet}\nconsole.log(key.length);`], options)).toBe('32\n');
 }, 180_000);
-
-it("the README's lines of the proto are the agent's", () => {
-  const proto = readFileSync(join(checkout, 'proto/dstack/guestagent/v1/guest_agent.proto'), 'utf8');
-  const shown = blocksOf('README.md').find(({ language }) => language === 'proto');
-  const lines = shown?.text.trim().split('\n') ?? [];
-  expect(lines).toContain('service GuestAgent {');
-  expect(proto.split('\n')).toEqual(expect.arrayContaining(lines));
-});
-
-it("the README's handler is the agent's", () => {
-  const source = readFileSync(join(checkout, 'src/guest-agent/handlers/guest-agent.ts'), 'utf8');
-  const shown = blocksOf('README.md').find(({ language }) => language === 'ts');
-  expect(shown?.text).toMatch(/^sign: /);
-  expect(source.replaceAll('\n  ', '\n')).toContain(shown?.text);
-});

@@ -40,7 +40,7 @@ export async function ownRustSdk(root, work) {
   const packed = readdirSync(join(target, 'package')).find((name) => !name.endsWith('.crate') && name !== 'tmp-crate');
   cpSync(join(target, 'package', packed), join(work, 'packed'), { recursive: true });
   assert.deepEqual(filesIn(join(work, 'packed/src')), sources);
-  await installAsInReadme(root, join(work, 'readme'), target);
+  await installAsInManual(root, join(work, 'readme'), target);
   return rustChecks(root, work, target);
 }
 
@@ -50,13 +50,13 @@ export function unpackedRustSdk(root, work, target) {
   return rustChecks(root, work, target);
 }
 
-/** Runs the README's commands for Python and Rust as written, on a copy of the SDKs, in a project that then uses each. */
-async function installAsInReadme(root, work, target) {
+/** Runs the manual's commands for Python and Rust as written, on a copy of the SDKs, in a project that then uses each. */
+async function installAsInManual(root, work, target) {
   const clone = join(work, 'clone');
   fresh(work, join(root, 'sdk'), join(clone, 'sdk'));
-  const readme = readFileSync(join(root, 'README.md'), 'utf8');
+  const page = readFileSync(join(root, 'docs/guides/installing.md'), 'utf8');
   const commandFor = (language) =>
-    new RegExp(`^\\| \\[${language}\\].* \\| \`(.*)\` \\|$`, 'm').exec(readme)[1].replace('<folder>', '"$CLONE"');
+    new RegExp(`^\\| \\[${language}\\].* \\| \`(.*)\` \\|$`, 'm').exec(page)[1].replace('<folder>', '"$CLONE"');
   const steps = [
     'python3 -m venv venv && . venv/bin/activate',
     commandFor('Python'),

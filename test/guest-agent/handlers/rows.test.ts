@@ -35,7 +35,7 @@ it('the released methods stay in their groups of limited sockets', () => {
     'insecure-evidence': ['Info', 'Version', 'Attest', 'AttestGpu', 'GetAttestation', 'GetQuote', 'GpuInfo'],
     challenge: ['Info', 'Version', 'Attest'],
     certificates: ['Info', 'Version', 'GetTlsKey', 'IssueCert'],
-    identity: ['Info', 'Version', 'FetchX509SVID', 'FetchX509Bundles', 'FetchJWTBundles', 'ValidateJWTSVID'],
+    identity: ['Info', 'Version', 'GetSvid', 'FetchX509SVID', 'FetchX509Bundles', 'FetchJWTBundles', 'ValidateJWTSVID'],
     keys: ['Info', 'Version', 'GetKey', 'OpenSealedEnv'],
     metrics: ['metrics'],
     signatures: ['Info', 'Version', 'Sign', 'Verify'],
