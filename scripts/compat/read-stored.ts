@@ -132,7 +132,10 @@ class Reader {
     const machine = `image --cpus 1 --memory 2G --compose image/app-compose.json --key-provider-id ${'00'.repeat(32)}`;
     await this.#command('image measure', machine);
     const events = 'system-preparing,app-id,compose-hash,instance-id,boot-mr-done,key-provider,storage-fs,system-ready';
-    this.#read('image measure', await this.#command('image measure --events', `${events} ${machine}`));
+    // Releases up to 0.8 assumed such a host.
+    writeFileSync('hotplug.json', '{"hotplug_off":false}');
+    const stated = `${events} ${machine} --vm-config hotplug.json`;
+    this.#read('image measure', await this.#command('image measure --events', stated));
   }
 
   async auditLogs(): Promise<void> {

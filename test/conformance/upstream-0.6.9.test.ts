@@ -48,7 +48,7 @@ describe.each([
 });
 
 it('`dstack image measure` gives the values of a real boot', async () => {
-  const { json } = await measureImage(capturePath(at('measure/image')), {
+  const { json, text } = await measureImage(capturePath(at('measure/image')), {
     cpus: '2',
     memory: '2G',
     qemu: '9.2.1',
@@ -58,7 +58,9 @@ it('`dstack image measure` gives the values of a real boot', async () => {
     configIdVersion: '3',
   });
   const { claims } = (await verify({ ...SIMULATED, file: 'measure/attestation.bin' })).verdict;
-  const { starting, running } = json.tdx ?? {};
+  // The host of this boot had PCI hotplug on.
+  const { starting, running } = json.with_hotplug?.[0] ?? {};
+  expect(text.join('\n')).toMatch(new RegExp(`${starting?.mr_aggregated}\\n.*${running?.mr_aggregated}`));
   expect(claims).toMatchObject({
     appEpoch: 0,
     appInfoBootTime: { mrSystem: starting?.mr_system, mrAggregated: starting?.mr_aggregated },

@@ -246,6 +246,9 @@ describe('host maintenance', () => {
     Object.assign(kms.deployment, deployment);
     kms.host = host;
     kms.pinVersion = 2;
+    kms.hotplugOff = false;
+    expect(await kms.reboot()).toEqual(['dstack-prepare.service']);
+    kms.hotplugOff = true;
     expect(await kms.reboot()).toEqual([]);
   });
 });

@@ -24,6 +24,8 @@ export interface ApplicationValues {
   readonly tdx: TdxValues;
   /** The values on TDX for each way in which the machine may boot; empty if there is only one. */
   readonly candidates: readonly Candidate[];
+  /** The values on a TDX host with PCI hotplug on; empty unless the values above only assume that it is off. */
+  readonly with_hotplug: readonly Candidate[];
   /** null without a launch digest. Nothing changes there after the launch. */
   readonly sev_snp: SystemMeasurements | null;
   /** The run-time events that TDX machines are expected to measure; empty if unknown, or if candidates differ in them. */
@@ -35,8 +37,13 @@ export interface ApplicationValues {
 /** Launch measurements; null where there are none. */
 export interface Launches {
   readonly tdx: TdxRegisters | null;
+  /** With PCI hotplug on, if `tdx` only assumes that it is off. */
+  readonly tdxWithHotplug: TdxRegisters | null;
   readonly snp: Uint8Array | null;
 }
+
+export const HOTPLUG_ON =
+  'the host has PCI hotplug on (qemu_hotplug_off = false, the default before upstream dstack 0.6.0)';
 
 const UNKNOWN_EVENTS: PredictedEvent = {
   event: '',
@@ -46,28 +53,33 @@ const UNKNOWN_EVENTS: PredictedEvent = {
 };
 
 export function applicationValues(
-  { tdx, snp }: Launches,
+  { tdx, tdxWithHotplug, snp }: Launches,
   launch: Launch,
   variants: readonly BootVariant[],
 ): ApplicationValues {
   const notes = new Set(launch.compose.hasInstanceId ? [RANDOM_INSTANCE] : []);
-  const candidates = variants.flatMap(({ conditions, names, configId }): Candidate[] => {
+  const candidateOf = (registers: TdxRegisters | null, { conditions, names, configId }: BootVariant): Candidate[] => {
     // mr_system depends on the key provider alone, whatever else is measured.
     const events =
       names === null
         ? [UNKNOWN_EVENTS, ...launchEvents(['boot-mr-done', 'key-provider'], launch)]
         : launchEvents(names, launch);
-    if (tdx === null) return [];
+    if (registers === null) return [];
     for (const { unknown } of events) if (unknown !== null) notes.add(unknown);
     return [
       {
         condition: conditions.join(', and '),
         events: names === null ? [] : events.map(({ event }) => event),
-        starting: tdxSystem(tdx, launch, events, 'boot-time', configId),
-        running: tdxSystem(tdx, launch, events, 'runtime', configId),
+        starting: tdxSystem(registers, launch, events, 'boot-time', configId),
+        running: tdxSystem(registers, launch, events, 'runtime', configId),
       },
     ];
-  });
+  };
+  // Only the VMM of 0.5 sets version 2, and it has PCI hotplug on by default.
+  const candidates = variants.flatMap((one) => candidateOf(one.configId === 2 ? (tdxWithHotplug ?? tdx) : tdx, one));
+  const withHotplug = variants
+    .filter(({ configId }) => configId !== 2)
+    .flatMap((one) => candidateOf(tdxWithHotplug, { ...one, conditions: [HOTPLUG_ON, ...one.conditions] }));
   const agreed = <T>(pick: (candidate: Candidate) => T): T | null => {
     const [first = null, ...others] = candidates.map(pick);
     return others.every((other) => JSON.stringify(other) === JSON.stringify(first)) ? first : null;
@@ -83,6 +95,7 @@ export function applicationValues(
     app_id: hex(launch.appId),
     tdx: { starting: view('starting'), running: view('running') },
     candidates: differ ? candidates : [],
+    with_hotplug: withHotplug,
     sev_snp: snp === null ? null : snpSystem(snp, launch),
     events: agreed(({ events }) => events) ?? [],
     notes: [...notes],

@@ -10,6 +10,9 @@ A value that the inputs do not decide is "unknown", followed by each candidate w
 For an image that is newer than the tested upstream dstack ${TESTED_UPSTREAM_TAG}, these values are refused
 unless --events names what it measures.
 
+On TDX, it assumes that the host has PCI hotplug off, as the VMM of upstream dstack 0.6 has by
+default. The values for a host that has it on follow, as \`with_hotplug\` in the result of --json.
+
 In the result of --json, \`known_measurements\` is what the file core.image.known_measurements of a
 KMS contains, and the file for \`dstack verify --known-measurements\`.
 

@@ -15,7 +15,7 @@ import { FileError, readWholeFile } from '../../lib/files/read-file.js';
 import { ImageFolder } from '../../verifier/images/image-folder.js';
 import type { CommandResult } from '../command-result.js';
 import { table } from '../table.js';
-import type { ApplicationValues, Candidate, Launches } from './application-values.js';
+import { type ApplicationValues, type Candidate, HOTPLUG_ON, type Launches } from './application-values.js';
 import { readCompose } from './compose-file.js';
 import { withDiskFile } from './disk-file.js';
 import { hasGcpFiles, isOnlyForGcp, openGcpFolder } from './gcp-folder.js';
@@ -104,15 +104,17 @@ async function measure(image: ImageFolder, options: MeasureOptions): Promise<Mea
   const release = releaseOf(await image.release());
   const compose =
     options.compose === undefined ? null : readCompose(await readWholeFile(options.compose, MAX_FILE_BYTES));
-  const { vmConfig, hasGpus, assumed } = await describeMachine(options, hasSecureTsc(release, compose));
+  const { vmConfig, withHotplug, hasGpus, assumed } = await describeMachine(options, hasSecureTsc(release, compose));
   const { tdx, snp, unknown } = await launchesOf(image, vmConfig, options);
-  const launches = [tdx, snp === null ? null : { measurement: snp }]
-    .filter((launch) => launch !== null)
-    .map((launch) =>
-      Object.fromEntries(Object.entries(launch).map(([name, value]) => [name, hex(value as Uint8Array)])),
-    );
+  const tdxWithHotplug = tdx && withHotplug && (await tdxRegistersOf(image, withHotplug));
+  const launches = entriesOf(tdx, snp && { measurement: snp });
   const predicted =
-    compose && predictApplication({ launches: { tdx, snp }, hash: image.hash, release, hasGpus }, compose, options);
+    compose &&
+    predictApplication(
+      { launches: { tdx, tdxWithHotplug, snp }, hash: image.hash, release, hasGpus },
+      compose,
+      options,
+    );
   const values = predicted?.values ?? null;
   const assumptions = [
     ...(release.isUntested ? [`${untestedText(release)}, but it is launched in the same way`] : []),
@@ -132,13 +134,15 @@ async function measure(image: ImageFolder, options: MeasureOptions): Promise<Mea
       ...(isForDevelopment ? [FOR_DEVELOPMENT, ''] : []),
       ...table(rows),
       '',
+      // It is no row of the table, so that a script finds one line for each register.
+      ...(tdxWithHotplug === null ? [] : [`If ${HOTPLUG_ON}, RTMR0 is ${hex(tdxWithHotplug.rtmr0)}.`, '']),
       ...(values === null ? [] : valueLines(values, tdx !== null)),
       ...assumptions.map((text) => `Assumed: ${text}`),
     ],
     json: {
       os_image_hash: image.hash,
       is_dev: isForDevelopment,
-      known_measurements: { [image.hash]: launches },
+      known_measurements: { [image.hash]: [...launches, ...entriesOf(tdxWithHotplug)] },
       ...values,
       unknown,
       assumptions,
@@ -147,12 +151,21 @@ async function measure(image: ImageFolder, options: MeasureOptions): Promise<Mea
   };
 }
 
+/** As a file of known measurements lists them. */
+function entriesOf(...launches: readonly (object | null)[]): readonly Readonly<Record<string, string>>[] {
+  return launches
+    .filter((launch) => launch !== null)
+    .map((launch) =>
+      Object.fromEntries(Object.entries(launch).map(([name, value]) => [name, hex(value as Uint8Array)])),
+    );
+}
+
 /** With the reason for a platform that has none: many images are for TDX only, and SEV-SNP needs no ACPI tables. */
 async function launchesOf(
   image: ImageFolder,
   vmConfig: JsonFields,
   { platform }: MeasureOptions,
-): Promise<Launches & { readonly unknown: { readonly tdx?: string; readonly sev_snp?: string } }> {
+): Promise<Pick<Launches, 'tdx' | 'snp'> & { readonly unknown: { readonly tdx?: string; readonly sev_snp?: string } }> {
   if (platform === 'tdx') return { tdx: await tdxRegistersOf(image, vmConfig), snp: null, unknown: {} };
   if (platform === 'sev-snp') return { tdx: null, snp: await snpDigestOf(image, vmConfig), unknown: {} };
   const digest = await snpDigestOf(image, vmConfig).catch((error: unknown) => {
@@ -184,7 +197,7 @@ async function snpDigestOf(image: ImageFolder, vmConfig: JsonFields): Promise<Ui
 
 /** The values of a policy as text. */
 function valueLines(values: ApplicationValues, withTdx: boolean): readonly string[] {
-  const { tdx, sev_snp: snp, events, candidates, notes } = values;
+  const { tdx, sev_snp: snp, events, candidates, with_hotplug: withHotplug, notes } = values;
   const machines = [
     ...(withTdx
       ? ([
@@ -200,7 +213,7 @@ function valueLines(values: ApplicationValues, withTdx: boolean): readonly strin
   ]);
   return [
     ...table([['compose_hash', values.compose_hash], ['app_id', values.app_id], ...rows]),
-    ...candidates.flatMap(candidateLines),
+    ...[...candidates, ...withHotplug].flatMap(candidateLines),
     '',
     ...(events.length === 0 ? [] : [`TDX machines are expected to measure ${events.join(', ')}`]),
     ...notes,
@@ -211,6 +224,8 @@ function candidateLines({ condition, starting, running, events }: Candidate): re
   const rows = [
     ['mr_aggregated (TDX, starting)', starting.mr_aggregated ?? 'unknown'],
     ['mr_aggregated (TDX, running)', running.mr_aggregated ?? 'unknown'],
+    ['mr_system (TDX, starting)', starting.mr_system ?? 'unknown'],
+    ['mr_system (TDX, running)', running.mr_system ?? 'unknown'],
     ['events', events.join(',')],
   ];
   return ['', `If ${condition}:`, ...table(rows)];

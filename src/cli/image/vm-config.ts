@@ -17,10 +17,14 @@ export interface MachineOptions {
   /** Model of the processors on SEV-SNP. */
   readonly cpuType?: string;
   readonly vmConfig?: string;
+  /** Only the VMM of upstream dstack 0.5 sets version 2, so that version brings its defaults. */
+  readonly configIdVersion?: '1' | '2' | '3';
 }
 
 export interface DescribedMachine {
   readonly vmConfig: JsonFields;
+  /** The same machine with PCI hotplug on; null unless it is only assumed to be off. */
+  readonly withHotplug: JsonFields | null;
   readonly hasGpus: boolean;
   /** Defaults that stand in for what the operator did not say. */
   readonly assumed: { readonly tdx: readonly string[]; readonly snp: readonly string[] };
@@ -32,6 +36,10 @@ const DEFAULT_QEMU = '9.1.0';
 const DEFAULT_CPU_TYPE = 'EPYC-v4';
 const NO_SECURE_TSC =
   'an SEV-SNP guest has no Secure TSC. From upstream dstack 0.6.7 on, the VMM turns that on unless secure_time is false ("guest_features": 513 in --vm-config)';
+const NO_HOTPLUG =
+  'a TDX host has PCI hotplug off, which is the default of the VMM from upstream dstack 0.6.0 on ("hotplug_off" in --vm-config)';
+const HOTPLUG =
+  'a TDX host has PCI hotplug on, which is the default of the VMM of upstream dstack 0.5 ("hotplug_off" in --vm-config)';
 const MEASURED = `cpu_count memory_size qemu_version qemu_single_pass_add_pages pic pci_hole64_size hugepages numa_nodes
   num_gpus num_nvswitches num_nics num_verity_volumes extra_root_devices hotplug_off swtpm vcpus vcpu_type guest_features
   sev_snp_measurement`;
@@ -58,8 +66,14 @@ export async function describeMachine(
   if (memory === undefined) throw usage('--memory is missing');
   const qemu = options.qemu ?? file['qemu_version'] ?? null;
   const cpuType = options.cpuType ?? file['vcpu_type'] ?? null;
+  // A file with the image's hash is a host's whole configuration. There, a verifier takes a missing field for false.
+  const isWhole = file['os_image_hash'] !== undefined;
+  const isHotplugAssumed = !isWhole && file['hotplug_off'] === undefined;
+  const isOldVmm = options.configIdVersion === '2';
+  const assumesHotplugOff = isHotplugAssumed && !isOldVmm;
   const fields = {
     guest_features: launchFeatures(hasSecureTsc ?? false),
+    hotplug_off: assumesHotplugOff,
     ...file,
     cpu_count: cpus,
     vcpus: cpus,
@@ -70,9 +84,13 @@ export async function describeMachine(
   const vmConfig = vmConfigFields(JSON.stringify(fields));
   return {
     vmConfig,
+    withHotplug: assumesHotplugOff ? vmConfigFields(JSON.stringify({ ...fields, hotplug_off: false })) : null,
     hasGpus: vmConfig.has('num_gpus') && vmConfig.integer('num_gpus', 0xffff) > 0,
     assumed: {
-      tdx: qemu === null ? [`a TDX host runs QEMU ${DEFAULT_QEMU} (--qemu)`] : [],
+      tdx: [
+        ...(qemu === null ? [`a TDX host runs QEMU ${DEFAULT_QEMU} (--qemu)`] : []),
+        ...(isHotplugAssumed ? [isOldVmm ? HOTPLUG : NO_HOTPLUG] : []),
+      ],
       snp: [
         ...(cpuType === null ? [`an SEV-SNP guest has processors of type ${DEFAULT_CPU_TYPE} (--cpu-type)`] : []),
         ...(hasSecureTsc === null && file['guest_features'] === undefined ? [NO_SECURE_TSC] : []),

@@ -51,7 +51,9 @@ it('prints what to register for an image, and for an application on it', async (
       is_dev: false,
       compose_hash: offline.compose_hash,
       app_id: offline.compose_hash.slice(0, 40),
-      known_measurements: { [HASH]: [{ mrtd, rtmr1, rtmr2 }, { measurement: offline.snp.measurement }] },
+      known_measurements: {
+        [HASH]: [{ mrtd, rtmr1, rtmr2 }, { measurement: offline.snp.measurement }, { mrtd, rtmr1, rtmr2 }],
+      },
       sev_snp: values(offline.snp),
       notes: [expect.stringContaining('candidate') as string],
     },
@@ -76,7 +78,7 @@ describe('the values of a policy', () => {
       isEpochPinned: false,
     };
     return applicationValues(
-      { tdx, snp: null },
+      { tdx, tdxWithHotplug: null, snp: null },
       launch,
       // The vectors are of a build without the event storage-encrypted.
       bootVariants(releaseOf({ version: '0.6.0', isKernelNormalized: true }), launch, {

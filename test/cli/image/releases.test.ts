@@ -50,7 +50,9 @@ async function measure(version: string, { metadata, app = {}, vm = {}, ...option
   };
   const { json, text, status } = await measureImage(folder, { ...given, ...options });
   const values = json as ApplicationValues & { known_measurements: Record<string, Record<string, string>[]> };
-  const launch = Object.assign({}, ...(values.known_measurements[hashOf(image)] ?? [])) as Record<string, string>;
+  const known = values.known_measurements[hashOf(image)] ?? [];
+  // The first entry for a platform is that of the assumed host.
+  const launch = Object.assign({}, ...known.toReversed()) as Record<string, string>;
   const hash = digest('sha256', compose);
   const payloads: Readonly<Record<string, Part>> = {
     'app-id': hash.subarray(0, 20),
@@ -83,6 +85,7 @@ async function measure(version: string, { metadata, app = {}, vm = {}, ...option
     candidates,
     text: text.join('\n'),
     status,
+    known,
     launch,
     hash,
     expected,
@@ -191,7 +194,8 @@ describe('mr_aggregated on TDX', () => {
   it('depends on the VMM if the compose file pins its key provider', async () => {
     const app = { key_provider_id: PROVIDER };
     const { running, candidates, expected, hash, hostData } = await measure('0.5.8', { app });
-    const v2 = expected(OF_055, [
+    const older = await measure('0.5.8', { app, vm: { hotplug_off: false } });
+    const v2 = older.expected(OF_055, [
       2,
       ...keccak_256(Buffer.concat([hash, hash.subarray(0, 20), unhex(`01${PROVIDER}`)])),
     ]);
@@ -254,6 +258,38 @@ describe('the machine', () => {
     expect((await measure('0.6.1', { vm, qemu: '9.1.0', cpuType: 'EPYC-v4' })).launch).toEqual(plain.launch);
     expect(plain.text).toContain('Assumed: a TDX host runs QEMU 9.1.0');
     expect(fromFile.text).not.toContain('QEMU');
+  });
+
+  it('has PCI hotplug off by default, and the values with hotplug follow', async () => {
+    const plain = await measure('0.6.9');
+    const off = await measure('0.6.9', { vm: { hotplug_off: true } });
+    const on = await measure('0.6.9', { vm: { hotplug_off: false } });
+    expect(on.running).not.toBe(off.running);
+    expect(plain.values).toMatchObject({ tdx: off.values.tdx, with_hotplug: [on.values.tdx] });
+    expect(plain.known).toEqual([...off.known, on.known[0]]);
+    expect(plain.text).toContain('Assumed: a TDX host has PCI hotplug off');
+    expect(plain.text).toMatch(new RegExp(`If the host has PCI hotplug on.*\\n.*\\n.*${on.running}`));
+    expect(on.text + off.text).not.toContain('hotplug');
+  });
+
+  it("has PCI hotplug on if a host's whole configuration does not mention it", async () => {
+    const whole = await measure('0.6.9', { vm: { os_image_hash: 'ab'.repeat(32) } });
+    expect(whole.known).toEqual((await measure('0.6.9', { vm: { hotplug_off: false } })).known);
+  });
+
+  it('is by default the one that the VMM of upstream dstack 0.6.9 describes by default', async () => {
+    const vm = {
+      os_image_hash: 'ab'.repeat(32),
+      pci_hole64_size: 0,
+      hugepages: false,
+      num_gpus: 0,
+      num_nvswitches: 0,
+      hotplug_off: true,
+      host_share_mode: '9p',
+      ovmf_variant: 'pre202505',
+      spec_version: 1,
+    };
+    expect((await measure('0.6.9')).launch).toEqual((await measure('0.6.9', { vm })).launch);
   });
 
   it.each([

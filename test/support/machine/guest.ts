@@ -46,6 +46,8 @@ export class Guest extends Machine {
   host: Host;
   /** The version of MRCONFIGID that the host sets for an application with a pin. */
   pinVersion: 2 | 3 = 3;
+  /** The host's `qemu_hotplug_off`. */
+  hotplugOff = true;
   /** How often Google has changed the firmware that it boots next. */
   firmware = 0;
   readonly #files: string;
@@ -102,7 +104,7 @@ export class Guest extends Machine {
     const { image: imageName, composeFile, appId, kmsUrls, userConfig, sealed, sharedDisk } = this.deployment;
     const image = OS_IMAGES[imageName];
     const platform = this.deployment.platform ?? image.platforms[0];
-    const { written, measured } = vmConfigs(image, platform, this.deployment, this.host.qemu);
+    const { written, measured } = vmConfigs(image, platform, this.deployment, this.host.qemu, this.hotplugOff);
     const { mrConfigId, document } = this.#configId(platform);
     const { release, agent, hash: imageHash, kernelImage } = image;
     const launch: Launch = {

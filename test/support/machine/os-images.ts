@@ -78,11 +78,24 @@ export function vmConfigs(
   platform: Launch['platform'],
   { vcpu, memory }: Shape,
   qemu: string,
+  hotplugOff = true,
 ) {
   if (platform === 'gcp-tdx')
     return { written: JSON.stringify({ spec_version: 2, os_image_hash: hash }), measured: null };
   const base64 = (name: string): string => Buffer.from(files[name] ?? []).toString('base64');
-  const machine = { os_image_hash: hash, cpu_count: vcpu, memory_size: memory * 2 ** 20, qemu_version: qemu };
+  const machine = {
+    os_image_hash: hash,
+    cpu_count: vcpu,
+    memory_size: memory * 2 ** 20,
+    qemu_version: qemu,
+    pci_hole64_size: 0,
+    hugepages: false,
+    num_gpus: 0,
+    num_nvswitches: 0,
+    hotplug_off: hotplugOff,
+    host_share_mode: '9p',
+    spec_version: 1,
+  };
   const document = { checksum_file: base64('sha256sum.txt'), measurement: base64('measurement.tdx.cbor') };
   const measured = JSON.stringify({ ...machine, tdx_attestation_variant: 'lite', tdx_measurement: document });
   return { written: release === '0.5' ? JSON.stringify(machine) : measured, measured };

@@ -199,6 +199,8 @@ export class Vmm {
       userConfig: request.user_config ?? '',
     };
     const guest = new Guest(`vm-${++created}`, { ...deployment, sealed: this.#sealedFiles(request) ?? {} }, this.host);
+    // The default of its release. An operator who changes the release keeps the value, or local disks would be locked.
+    guest.hotplugOff = this.release !== '0.5';
     const forwards = (request.ports ?? []).map(({ host_address, host_port, vm_port }) =>
       createServer({ allowHalfOpen: true }, (socket) => forward(socket, guest.address, vm_port)).listen(
         host_port,

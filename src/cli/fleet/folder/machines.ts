@@ -21,7 +21,7 @@ const recordSchema = z.object({
   admin: z.url().nullable(),
   isAdopted: z.boolean(),
   measurement: hexText(32).nullable(),
-  /** A machine that pins its key provider has this measurement under the VMM of upstream dstack 0.5. */
+  /** Its measurement under the VMM of upstream dstack 0.5, if that differs. */
   secondMeasurement: hexText(32).optional(),
   osImage: hexText(32).nullable(),
   zone: z.string().optional(),

@@ -25,7 +25,7 @@ import { migratedInputs } from '../../shared/fleet-file/migration.js';
 import { canPinProvider, type Measured, measureReal, measureSimulated } from './measure-machine.js';
 
 /**
- * The measurements of a machine. One that pins its key provider has two, and its host's VMM decides which one it
+ * The measurements of a machine. One on TDX may have two, and its host's VMM decides which one it
  * attests. So both are allowed and removed together.
  */
 export const measurementsOf = (machine: Pick<Machine, 'measurement' | 'secondMeasurement'>): string[] =>
@@ -60,7 +60,7 @@ export function describeMachine(fleet: FleetFile, entry: ReplicaEntry, facts: Ma
   return createMachineFolder(fleet, entry, async (draft) => {
     const { appId, measured } = await writeUniqueFiles(fleet, entry, facts, draft);
     await draft.write(EXPECT, expectFileText(fleet, entry, appId, measured));
-    const { composeHash: _composeHash, ...measurements } = measured;
+    const { composeHash: _composeHash, withHotplug: _withHotplug, ...measurements } = measured;
     const { tokenHash, expectedRoot } = facts;
     return {
       isAdopted: false,

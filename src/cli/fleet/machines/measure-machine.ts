@@ -12,8 +12,10 @@ import { namedPath } from '../../shared/fleet-folder/named-files.js';
 export interface Measured {
   readonly composeHash: string;
   readonly measurement: string;
-  /** A machine that pins its key provider has this measurement under the VMM of upstream dstack 0.5. */
+  /** Its measurement under the VMM of upstream dstack 0.5, if that differs. */
   readonly secondMeasurement?: string;
+  /** `measurement` on a host with PCI hotplug on, which records of dstack-node 0.8 and earlier have in its place. */
+  readonly withHotplug?: string;
   readonly osImage: string;
 }
 
@@ -38,8 +40,8 @@ export async function measureSimulated(fleet: FleetFile, appId: string): Promise
 }
 
 /**
- * Computes the measurement of a machine on real hardware. With a pinned key provider, the measurement depends on the
- * version of MRCONFIGID that the host's VMM sets. So it is computed twice: for version 3, and for version 2.
+ * Computes the measurements of a machine on real hardware: under the tested VMM, and under that of upstream dstack 0.5.
+ * On TDX, the older one has PCI hotplug on by default, and sets version 2 of MRCONFIGID for a pinned key provider.
  */
 export async function measureReal(
   fleet: FleetFile,
@@ -48,11 +50,15 @@ export async function measureReal(
   pinsProvider: boolean,
 ): Promise<Measured> {
   const first = await measure(fleet, shape, compose.path, pinsProvider ? '3' : null);
-  const second = pinsProvider ? await measure(fleet, shape, compose.path, '2') : null;
+  const { withHotplug } = first;
+  // The older VMM does not know the key providers of the processor.
+  const unpinned = isProcessorProvider(shape.key_provider) ? undefined : withHotplug;
+  const second = pinsProvider ? (await measure(fleet, shape, compose.path, '2')).mrAggregated : unpinned;
   return {
     composeHash: compose.hash,
     measurement: first.mrAggregated,
-    ...(second === null ? {} : { secondMeasurement: second.mrAggregated }),
+    ...(second === undefined ? {} : { secondMeasurement: second }),
+    ...(withHotplug === undefined ? {} : { withHotplug }),
     osImage: first.osImageHash,
   };
 }
@@ -66,7 +72,7 @@ async function measure(
   shape: Shape,
   composePath: string,
   configIdVersion: '2' | '3' | null,
-): Promise<KmsMeasurement> {
+): Promise<KmsMeasurement & { readonly withHotplug: string | undefined }> {
   const isAmd = shape.key_provider === 'sev-snp';
   const folder = namedPath(directory, String(shape.os_image));
   const release = releaseOf(await (await ImageFolder.open(folder)).release());
@@ -92,7 +98,8 @@ async function measure(
       'machine.os_image is a development image, which lets the host log in. Use a production image',
     );
   const mrAggregated = (isAmd ? json.sev_snp : json.tdx?.running)?.mr_aggregated;
-  if (typeof mrAggregated === 'string') return { mrAggregated, osImageHash: json.os_image_hash };
+  const withHotplug = json.with_hotplug?.[0]?.running.mr_aggregated ?? undefined;
+  if (typeof mrAggregated === 'string') return { mrAggregated, withHotplug, osImageHash: json.os_image_hash };
   const choices = json.candidates?.map(
     ({ condition, events }) => `if ${condition}: events = ${JSON.stringify(events)}`,
   );

@@ -204,5 +204,6 @@ async function identityOf(fleet: FleetFile, machine: Machine, place: string): Pr
     ? await measureSimulated(fleet, firstAppId(hash))
     : await measureReal(fleet, shape, { path: appComposeFile(machine), hash }, pinsProvider);
   const source = `computed from ${place}/${APP_COMPOSE} and the fleet file`;
-  return { measurements: measurementsOf(measured), osImages: [measured.osImage], devices: [], source, bar };
+  const measurements = measurementsOf(measured).concat(measured.withHotplug ?? []);
+  return { measurements, osImages: [measured.osImage], devices: [], source, bar };
 }

@@ -79,8 +79,8 @@ it('describes a strict KMS that waits in Onboard mode, and measures it as `dstac
 
 it.each([
   ['dstack-0.6.9', 'true', PROVIDER, [{ configIdVersion: '3' }, { configIdVersion: '2' }]],
-  ['dstack-0.5.11', 'true', undefined, [{ configIdVersion: '1' }]],
-  ['dstack-0.6.9', 'false', undefined, [{ configId: false }]],
+  ['dstack-0.5.11', 'true', undefined, [{ configIdVersion: '1' }, { configIdVersion: '1' }]],
+  ['dstack-0.6.9', 'false', undefined, [{ configId: false }, { configId: false }]],
 ] as const)('pins the key provider where it can: %s with config_id = %s', async (image, configId, pin, hosts) => {
   const { fleet, a, read } = open(writeFleet(PRODUCTION_FLEET.replace('cpus', `config_id = ${configId}\ncpus`)));
   const folder = join(fleet.directory, 'dstack-0.6.9');
@@ -90,9 +90,16 @@ it.each([
   expect(unpinnedProviderWarning(fleet, machine)).toHaveLength(pin === undefined ? 1 : 0);
   const shape = { cpus: '4', memory: '4G', qemu: '9.2.1', keyProviderId: PROVIDER, configId: true };
   const compose = join(machine.folder, 'app-compose.json');
-  const measured = await Promise.all(hosts.map((host) => measureImage(folder, { ...shape, ...host, compose })));
+  // The VMM of 0.6 has PCI hotplug off, and that of 0.5 has it on.
+  const measured = await Promise.all(
+    hosts.map((host, at) => {
+      const vmConfig = join(fleet.directory, `host-${at}.json`);
+      writeFileSync(vmConfig, JSON.stringify({ hotplug_off: at === 0 }));
+      return measureImage(folder, { ...shape, ...host, compose, vmConfig });
+    }),
+  );
   const attested = measured.map(({ json }) => json.tdx?.running.mr_aggregated);
-  expect(new Set(attested).size).toBe(hosts.length);
+  expect(new Set(attested).size).toBe(2);
   expect(readMachines(fleet).flatMap(measurementsOf)).toEqual(attested);
   expect(JSON.parse(read('expect.json')).mrAggregated).toEqual(attested);
   expect(allowance(fleet, [machine]).edits).toMatchObject([{ measurements: attested }]);

@@ -1,5 +1,5 @@
 // The proofs for a machine on real hardware. apps/explain.test.ts has those of simulated ones, through the command.
-import { rmSync } from 'node:fs';
+import { rmSync, writeFileSync } from 'node:fs';
 import { join } from 'node:path';
 import { expect, it } from 'vitest';
 import { retireMachine } from '../../../../src/cli/fleet/folder/machines.js';
@@ -22,6 +22,17 @@ it('computes both measurements and the OS image again', async () => {
   const answers = await Promise.all(measurementsOf(machine).map((one) => proofs.kms(one)));
   expect(answers).toEqual([1, 2].map(() => ({ name: 'the KMS kms-a', source })));
   expect(await proofs.osImage(String(machine.osImage))).toEqual({ name: 'the OS image of kms-a', source });
+});
+
+it('proves the measurements for a host with PCI hotplug on, which 0.8 recorded without being told', async () => {
+  const fleet = readFleetFile(writeFleet());
+  const entry = fleet.replicas[0] as ReplicaEntry;
+  writeFileSync(join(fleet.directory, 'host.json'), '{"hotplug_off":false}');
+  const facts = { tokenHash: '0'.repeat(64), expectedRoot: null, peers: [] };
+  const machine = await describeMachine(fleet, { ...entry, shape: { ...entry.shape, vm_config: 'host.json' } }, facts);
+  const proofs = new FolderProofs(fleet);
+  const answers = await Promise.all(measurementsOf(machine).map((one) => proofs.kms(one)));
+  expect(answers).toMatchObject([{ name: 'the KMS kms-a' }, { name: 'the KMS kms-a' }]);
 });
 
 it('bars a retired machine', async () => {

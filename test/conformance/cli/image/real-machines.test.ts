@@ -31,7 +31,11 @@ it('predicts mr_aggregated of a real machine with the events of 0.5.5 from its c
     names: null,
     configId: null,
   });
-  const { tdx } = applicationValues({ tdx: { mrtd: report.mrTd, rtmr0, rtmr1, rtmr2 }, snp: null }, launch, variants);
+  const { tdx } = applicationValues(
+    { tdx: { mrtd: report.mrTd, rtmr0, rtmr1, rtmr2 }, tdxWithHotplug: null, snp: null },
+    launch,
+    variants,
+  );
   expect(tdx.starting.mr_aggregated).toBe(hex(tdxMeasurements(report, { runtimeEvents }, 'boot-time').mrAggregated));
   expect(tdx.running.mr_aggregated).toBe(hex(tdxMeasurements(report, { runtimeEvents }, 'runtime').mrAggregated));
 });
