@@ -52,12 +52,15 @@ describe.each(PLATFORMS)('on %s', (platform) => {
           expect(await running.released({ evidence: running.machine, epochs, proofKey })).toMatchObject(NO_KEYS);
       }
 
-      await running.startAgent();
+      await running.startAgent({ write_keys_file: true });
       const current = await running.ask('GetKey', { path: 'a' });
       expect(current).toMatchObject(safe);
       expect(current['key']).not.toBe(key);
       expect(await running.ask('GetKey', { path: 'a', ...epochs })).toMatchObject({ key });
       expect(await running.ask('OpenSealedEnv', { sealed_env: hex(oldVariables) })).toMatchObject({ error: LEAKED });
+      // In an OS image and in a container, the agent reads the keys that a boot flow has left.
+      await running.startAgent({ source: 'file' });
+      expect(await running.ask('GetKey', { path: 'a', ...epochs })).toMatchObject({ key });
       // Upstream's boot flow asks like this for the keys of old sealed variables.
       running.edit({ insecureKeysWithoutProof: true });
       expect(await running.released({ epochs, isBound: true })).toMatchObject(NO_KEYS);
