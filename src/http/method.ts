@@ -44,6 +44,8 @@ export interface MethodBinding {
   readonly options: MethodOptions<never>;
 }
 
+export type FieldNumbers = readonly (readonly [upstream: number, own: number])[];
+
 export interface MethodOptions<O extends DescMessage> {
   /** Largest body in bytes, in any encoding (default: the listener's limit). */
   readonly maxBody?: number;
@@ -58,6 +60,8 @@ export interface MethodOptions<O extends DescMessage> {
   readonly mainFields?: readonly string[];
   /** A field that the proto reserves. A request that has it, by name or by number, is refused with `advice`. */
   readonly refusedField?: { readonly name: string; readonly number: number; readonly advice: string };
+  /** Upstream's numbers of integer fields, each with ours. Binary prpc reads both, and writes both. */
+  readonly prpcNumbers?: { readonly request: FieldNumbers; readonly response: FieldNumbers };
   /**
    * Refuses every unknown, repeated or null field, and every parameter in the query, for a method that must not leave
    * part of a request unread. Implies `postOnly`.

@@ -28,7 +28,8 @@ export function checkProtobuf(desc: DescMessage, body: Uint8Array, unread?: Unre
   return new Map(unknown.slice(0, 1).map((number) => [String(number), null]));
 }
 
-function decoding<T>(read: () => T): T {
+/** @throws ServiceError INVALID_ARGUMENT for every error of `read` */
+export function decoding<T>(read: () => T): T {
   try {
     return read();
   } catch (error) {

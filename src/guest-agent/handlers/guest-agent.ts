@@ -16,7 +16,7 @@ import type { CallScheduler } from '../../lib/async/call-scheduler.js';
 import { evidenceOptions } from '../../http/evidence-options.js';
 import { scheduled } from './scheduled.js';
 import { infoMessage } from './instance.js';
-import { assertNamed, TAKES_PATH } from './key-name.js';
+import { assertNamed, EPOCH_NUMBERS, TAKES_PATH } from './key-name.js';
 import type { BuildVersion } from '../../lib/files/build-version.js';
 import { getQuoteUrl } from './get-quote-url.js';
 import { metricsUrl, type MetricsText } from '../../http/rest/metrics-url.js';
@@ -66,7 +66,7 @@ export const GUEST_AGENT_ROWS: AgentRows<typeof GuestAgent, GuestAgentDependenci
           const key = giveKey('GuestAgent.GetKey', path, derived);
           return key instanceof Promise ? key.then(keyResponse) : keyResponse(key);
         }),
-        { ...TAKES_PATH, prpcAliases: ['getKey'] },
+        { ...TAKES_PATH, prpcAliases: ['getKey'], prpcNumbers: EPOCH_NUMBERS.GuestAgent },
       ),
   },
 

@@ -3,7 +3,7 @@ import type { EpochDomainKeys } from '../epoch-keys.js';
 import { attestMachine } from '../attest-machine.js';
 import { attestGpu } from '../gpu-evidence.js';
 import { infoMessageV1 } from './instance.js';
-import { assertNamed } from './key-name.js';
+import { assertNamed, EPOCH_NUMBERS } from './key-name.js';
 import { scheduled } from './scheduled.js';
 import type { GuestAgentDependencies } from './guest-agent.js';
 import { evidenceOptions } from '../../http/evidence-options.js';
@@ -38,7 +38,7 @@ export const GUEST_V1_ROWS: AgentRows<typeof DstackGuest, GuestV1Dependencies, I
           const key = giveKey('DstackGuest.GetKey', domain, derived);
           return key instanceof Promise ? key.then(keyResponse) : keyResponse(key);
         }),
-        { mainFields: ['domain'], prpcAliases: ['getKey'] },
+        { mainFields: ['domain'], prpcAliases: ['getKey'], prpcNumbers: EPOCH_NUMBERS.DstackGuest },
       ),
   },
 

@@ -1,9 +1,34 @@
 import type { CallContext, MethodOptions } from '../../http/method.js';
 import { invalidArgument } from '../../lib/errors/service-error.js';
 
+/** Both projects added `root_epoch` and `app_epoch` to `GetKey`, and generated clients depend on each one's numbers. */
+export const EPOCH_NUMBERS = {
+  GuestAgent: {
+    request: [
+      [4, 1001],
+      [5, 1002],
+    ],
+    response: [
+      [3, 1000],
+      [4, 1001],
+    ],
+  },
+  DstackGuest: {
+    request: [
+      [3, 1000],
+      [4, 1001],
+    ],
+    response: [
+      [4, 1000],
+      [5, 1001],
+    ],
+  },
+} as const satisfies Record<string, MethodOptions<never>['prpcNumbers']>;
+
 /** The options of the methods that take `GetKeyArgs`. */
 export const TAKES_PATH = {
   mainFields: ['path'],
+  prpcNumbers: { request: EPOCH_NUMBERS.GuestAgent.request, response: [] },
   refusedField: {
     name: 'name',
     number: 1000,

@@ -14,7 +14,7 @@ import { WORKER_ROWS } from './worker.js';
 
 /** Our additions to upstream's messages have this number or a higher one. */
 const FIRST_OWN_FIELD = 1000;
-/** Upstream has these from 0.6.4, under numbers that are unconfirmed (notes/guest-api-v1.md section 5.1). */
+/** Upstream has these from 0.6.4, under other numbers (notes/guest-api-v1.md section 5.1). */
 const EPOCH_FIELDS = new Set(['rootEpoch', 'appEpoch']);
 /** The dashboard, metrics and logs (notes/guest-agent.md section 9), and the probe of every listener. */
 const PUBLIC_URLS = new Set(['plain/page', 'plain/agent-status', 'plain/metrics', 'plain/logs', 'plain/health']);

@@ -9,6 +9,7 @@ import { decodePrpcQuery } from './decode-query.js';
 import { utf8Text } from './json-parse.js';
 import type { PrpcEntry } from './method-table.js';
 import type { PrpcEncoding, PrpcMode } from './mode.js';
+import { withOwnNumbers } from './upstream-numbers.js';
 import { parseQuery } from './query-tree.js';
 
 type Request = MessageShape<DescMessage>;
@@ -28,7 +29,8 @@ export function decodeBody(entry: PrpcEntry, mode: PrpcMode, encoding: PrpcEncod
     }
     return create(method.input);
   }
-  if (encoding === 'protobuf') return decodePrpcBinary(method.input, body, unread);
+  if (encoding === 'protobuf')
+    return decodePrpcBinary(method.input, withOwnNumbers(body, entry.numbers?.request), unread);
   if (mode.open === true && (body[0] ?? 0) <= 0x20 && isProtobuf(method.input, body))
     throw invalidArgument('the body is valid as JSON and as protobuf: send a Content-Type');
   const text = mode.strict === true ? utf8Text(body) : jsonText(body);

@@ -15,6 +15,7 @@ import { formHint } from './form-hint.js';
 import { prpcMethodName } from './method-name.js';
 import { methodTable, type PrpcEntry, type PrpcStatuses } from './method-table.js';
 import { encodingOf, type PrpcEncoding, prpcMode, type PrpcMode } from './mode.js';
+import { withUpstreamNumbers } from './upstream-numbers.js';
 import type { Responder } from '../respond.js';
 import { checkGetBody } from '../unread-data.js';
 
@@ -115,7 +116,9 @@ export function prpcHandler(
     const body =
       encoding === 'json'
         ? encodeOnce(output, 'prpc', response, () => encodePrpcJson(output, response))
-        : encodeOnce(output, 'proto', response, () => toBinary(output, create(output, response)));
+        : encodeOnce(output, 'proto', response, () =>
+            withUpstreamNumbers(toBinary(output, create(output, response)), entry.numbers?.response),
+          );
     pipeline.settle(call, null);
     responder.send(exchange, 200, CONTENT_TYPES[encoding], body);
   }

@@ -16,6 +16,7 @@ export interface PrpcEntry {
   readonly postOnly: boolean;
   readonly rawBody: ((response: never) => Uint8Array) | null;
   readonly unread: UnreadData;
+  readonly numbers: MethodBinding['options']['prpcNumbers'];
   readonly statuses: PrpcStatuses;
   readonly statusByCause: StatusByCause | undefined;
 }
@@ -43,6 +44,7 @@ export function methodTable(mount: PrpcMount, bindings: readonly MethodBinding[]
       postOnly: options.postOnly === true || options.exact === true,
       rawBody: options.rawBody ?? null,
       unread: new UnreadData(method, options),
+      numbers: options.prpcNumbers,
       statuses,
       statusByCause: mount.statusByCause?.[method.name],
     };

@@ -1,0 +1,27 @@
+// Some integer fields have one number in upstream's protos and another in ours. See `prpcNumbers` of `MethodOptions`.
+import { BinaryReader, BinaryWriter } from '@bufbuild/protobuf/wire';
+import type { FieldNumbers } from '../method.js';
+import { decoding } from '../protobuf-request.js';
+
+/** @param numbersOf gives the numbers under which a field is written */
+function rewritten(message: Uint8Array, numbersOf: (number: number) => readonly number[]): Uint8Array {
+  const writer = new BinaryWriter();
+  for (const reader = new BinaryReader(message); reader.pos < reader.len;) {
+    const [number, type] = reader.tag();
+    const value = reader.skip(type, number);
+    for (const written of numbersOf(number)) writer.tag(written, type).raw(value);
+  }
+  return writer.finish();
+}
+
+/** @throws ServiceError INVALID_ARGUMENT */
+export function withOwnNumbers(request: Uint8Array, numbers: FieldNumbers = []): Uint8Array {
+  if (numbers.length === 0) return request;
+  const own = new Map(numbers);
+  return decoding(() => rewritten(request, (number) => [own.get(number) ?? number]));
+}
+
+export function withUpstreamNumbers(response: Uint8Array, numbers: FieldNumbers = []): Uint8Array {
+  if (numbers.length === 0) return response;
+  return rewritten(response, (number) => numbers.find(([, own]) => own === number) ?? [number]);
+}
