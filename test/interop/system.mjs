@@ -22,6 +22,7 @@ function expectations({ kmsKeys, appId }) {
   curve.setPrivateKey(root);
   return {
     keyName: KEY_NAME,
+    applicationKey: applicationKey.toString('hex'),
     expectedKey: derive(applicationKey, Buffer.from(KEY_NAME)).toString('hex'),
     kmsRootPublicKey: curve.getPublicKey('hex', 'compressed'),
   };

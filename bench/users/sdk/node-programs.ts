@@ -18,11 +18,11 @@ export function nodeProgram(project: string, name: string): Command {
   return [process.execPath, join(folder, `${name}.js`)];
 }
 
-/** Installs the release of upstream's SDK that the interop suite tests. */
+/** Installs the release of upstream's SDK whose `DstackClient` has the calls of ours. */
 export async function upstreamSdk({ directory }: Bench): Promise<Command> {
   const project = mkdtempSync(join(directory, 'upstream-'));
   for (const file of ['package.json', 'package-lock.json'])
     cpSync(join(CHECKOUT, 'test/interop/js-sdk', file), join(project, file));
   await promisify(execFile)('npm', ['ci', '--ignore-scripts', '--no-audit', '--no-fund'], { cwd: project });
-  return [...nodeProgram(project, 'agent-caller'), '@phala/dstack-sdk'];
+  return [...nodeProgram(project, 'agent-caller'), '@phala/dstack-sdk-0.5'];
 }

@@ -17,7 +17,7 @@ export async function dstackClientChecks(system, DstackClient, from) {
   const check = (name, run) => named(`${from} ${name}`, run);
   await check('DstackClient.isReachable', async () => assert.equal(await client.isReachable(), true));
   await keys(client, system, check);
-  await evidence(client, system, check);
+  await evidence(client, system, check, from);
   await signatures(client, system, check, from);
   await tlsKeys(client, system, check);
 }
@@ -38,9 +38,11 @@ async function keys(client, system, check) {
   await check('DstackClient.getKey: an unknown algorithm fails', () => assert.rejects(client.getKey('', '', 'rsa')));
 }
 
-async function evidence(client, system, check) {
+async function evidence(client, system, check, from) {
   const challenge = randomBytes(32);
-  const rtmrs = system.hasQuotes ? await quotes(client, challenge, check) : await noQuotes(client, challenge, check);
+  const rtmrs = system.hasQuotes
+    ? await quotes(client, challenge, check, from)
+    : await noQuotes(client, challenge, check);
   await check('DstackClient.getQuote: 65 bytes are refused', () => assert.rejects(client.getQuote(randomBytes(65))));
   await check('DstackClient.attest', async () => {
     const { attestation } = await client.attest(challenge);
@@ -72,7 +74,7 @@ async function evidence(client, system, check) {
 }
 
 /** Returns the registers in the quote. */
-async function quotes(client, challenge, check) {
+async function quotes(client, challenge, check, from) {
   const quote = await client.getQuote(challenge);
   const quoted = readQuote(quote.quote);
   await check('DstackClient.getQuote: the challenge is in the quote', () => {
@@ -80,6 +82,8 @@ async function quotes(client, challenge, check) {
     assert.equal(quoted.reportData, hex(challenge).padEnd(128, '0'));
     assert.equal(quote.report_data, quoted.reportData);
   });
+  // Upstream's SDK 0.6 has no such function.
+  if (from === '@phala/dstack-sdk 0.6') return quoted.rtmrs;
   await check('DstackClient.getQuote: the events replay to the quoted registers', () => {
     assert.deepEqual(quote.replayRtmrs(), quoted.rtmrs);
   });

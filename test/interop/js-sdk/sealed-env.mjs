@@ -8,6 +8,7 @@ import { mkdtempSync, readFileSync, rmSync, writeFileSync } from 'node:fs';
 import { tmpdir } from 'node:os';
 import { join } from 'node:path';
 import { createInterface } from 'node:readline';
+import { sealEnv, verifySealedEnvPublicKey } from '@phala/dstack-sdk';
 import { encryptEnvVars } from '@phala/dstack-sdk/encrypt-env-vars';
 import { getComposeHash } from '@phala/dstack-sdk/get-compose-hash';
 import { check } from '../check.mjs';
@@ -33,10 +34,21 @@ try {
   for await (last of createInterface(dev.stdout)) if (last === 'ready') break;
   assert.equal(last, 'ready');
   const { kmsUrl, kmsCa, appId, agentSocket, composeHash } = json('dev/system.json');
-  const request = [`${kmsUrl}/prpc/GetAppEnvEncryptPubKey?json`, '-d', JSON.stringify({ app_id: appId })];
-  const { public_key: publicKey } = JSON.parse(output('curl', '-sSf', '--cacert', kmsCa, ...request));
+  /** @type {(method: string, message: object) => any} */
+  const call = (method, message) =>
+    JSON.parse(
+      output('curl', '-sSf', '--cacert', kmsCa, `${kmsUrl}/prpc/${method}?json`, '-d', JSON.stringify(message)),
+    );
+  const { public_key: publicKey } = call('GetAppEnvEncryptPubKey', { app_id: appId });
+  const sealing = call('GetSealedEnvPubKey', { app_id: appId });
+  await check('verifySealedEnvPublicKey finds the root of the KMS', () => {
+    const [key, signature] = [sealing.public_key, sealing.signature].map((text) => Buffer.from(text, 'hex'));
+    const signer = verifySealedEnvPublicKey(key, signature, appId, 0, 0, BigInt(sealing.timestamp));
+    assert.equal(signer, `0x${call('GetMeta', {}).k256_pubkey}`);
+  });
   const files = {
     npm: await encryptEnvVars([{ key: 'API_KEY', value: SECRET }], publicKey),
+    'npm (sealEnv)': await sealEnv([{ key: 'API_KEY', value: SECRET }], sealing.public_key, 0, 0),
     PyPI: output(process.argv[2] ?? 'python3', '-c', PYTHON, SECRET, publicKey),
   };
   for (const [name, content] of Object.entries(files))

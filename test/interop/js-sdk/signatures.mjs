@@ -13,9 +13,14 @@ function signer(signature, message) {
  * Verifies a chain of two signatures, from a derived public key over the application's key to the root key of the KMS.
  * @param publicKey hex of the derived key: 33 bytes (secp256k1) or 32 (Ed25519)
  */
-export function assertSignatureChain(chain, purpose, publicKey, { appId, kmsRootPublicKey }) {
+export function assertSignatureChain(chain, purpose, publicKey, system) {
+  assertClaim(chain, Buffer.from(`${purpose}:${publicKey}`), system);
+}
+
+/** The same for any message that the application's key has signed. */
+export function assertClaim(chain, claim, { appId, kmsRootPublicKey }) {
   assert.equal(chain.length, 2);
-  const appKey = signer(chain[0], Buffer.from(`${purpose}:${publicKey}`));
+  const appKey = signer(chain[0], claim);
   const issued = Buffer.concat([
     Buffer.from('dstack-kms-issued:'),
     Buffer.from(appId, 'hex'),

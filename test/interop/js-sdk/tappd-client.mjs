@@ -1,11 +1,10 @@
 import assert from 'node:assert/strict';
 import { createHash, createPrivateKey, X509Certificate } from 'node:crypto';
-import { TappdClient } from '@phala/dstack-sdk';
 import { check } from '../check.mjs';
 import { readQuote } from './quote.mjs';
 
 /** Tests every call of the older client that the package still offers. */
-export async function tappdClientChecks(system) {
+export async function tappdClientChecks(system, TappdClient) {
   const client = new TappdClient(system.tappdSocket);
 
   await check('TappdClient.isReachable', async () => assert.equal(await client.isReachable(), true));
