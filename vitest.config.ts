@@ -31,7 +31,7 @@ const SLOW_SUITES = [
   'test/http/listen/broken-http2.test.ts',
 ];
 const OTHER_SUITES = [
-  'test/{cloud,conformance,dependencies,interop,deploy/kms,deploy/nitro,machine}/**',
+  'test/{cloud,conformance,dependencies,interop,deploy/kms,deploy/nitro,machine,upstream/programs}/**',
   '**/node_modules/**',
 ];
 
@@ -110,6 +110,15 @@ const SUITES: Readonly<Record<string, TestUserConfig>> = {
     hookTimeout: 600_000,
   },
   firmware: { ...PREPARED, include: ['test/interop/firmware/*.test.ts'], reporters: ['verbose'], testTimeout: 900_000 },
+  upstream: {
+    ...USUAL,
+    include: ['test/upstream/programs/*.test.ts'],
+    exclude: [],
+    reporters: ['verbose'],
+    maxWorkers: availableParallelism(),
+    expect: { poll: { timeout: 60_000 } },
+    testTimeout: 600_000,
+  },
   generated: {
     include: ['test/interop/{generated-clients,cluster}/*.test.ts'],
     testTimeout: 600_000,

@@ -14,7 +14,7 @@ const problems = readdirSync(tests, { recursive: true, withFileTypes: true })
       return [`test/${path} is no test: it belongs in test/support`];
     const folder = dirname(path.replace(/^conformance\//, ''));
     // Their tests are of the whole product.
-    if (['cloud', 'machine', 'dependencies'].includes(folder)) return [];
+    if (['cloud', 'machine', 'dependencies', 'upstream', 'upstream/programs'].includes(folder)) return [];
     if (existsSync(join(root, 'src', folder)) || existsSync(join(root, folder))) return [];
     return [`test/${path}: there is no src/${folder}`];
   });

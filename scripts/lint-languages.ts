@@ -10,7 +10,7 @@ const UNTYPED = [
   'scripts/{bench,container,image,native-compile,openapi,package-files,reached-files,setup,start}.mjs',
   'scripts/{build-native,build-page,bundle-services,bundle-verifier,install-native,prebuild-native}.mjs',
   'scripts/{check-citations,check-file-size,check-links,check-test-layout,fuzz,fuzz-native}.mjs',
-  'scripts/{test-interop,test-peer,third-party-licenses,threads,write-revision}.mjs',
+  'scripts/{test-interop,third-party-licenses,threads,write-revision}.mjs',
   'scripts/openapi/{document,examples,plain-urls,schemas}.mjs',
   'scripts/precompiled/{compile,start}.cjs',
   'sdk/typescript/build.mjs',

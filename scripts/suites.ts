@@ -39,8 +39,8 @@ export const SUITES: Readonly<Record<string, Suite>> = {
     needsSdk: true,
     before: () => ['npm', 'ci', '--prefix', 'scripts/mutation', '--no-audit', '--ignore-scripts'],
   },
-  peer: { command: ['node', 'scripts/test-peer.mjs'] },
   runtimes: { command: ['node', 'test/interop/runtimes/run.ts'] },
   'rust-libraries': { command: ['node', 'test/interop/libraries/rust/run.mjs'] },
+  upstream: { command: ['node', 'scripts/test-upstream.ts'] },
   wallets: { command: vitest('--mode', 'wallets') },
 };

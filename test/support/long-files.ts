@@ -65,7 +65,6 @@ const SLOW = [
   'cli/file-limits',
   'docs/run-a-kms',
   'cli/chain/waiting',
-  'scripts/test-peer',
   'cli/development-advice',
   'docs/rotation-by-hand',
   'cli/kms/admin-commands',

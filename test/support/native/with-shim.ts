@@ -14,16 +14,18 @@ export type ShimCall = (
 
 const here = (name: string): string => fileURLToPath(new URL(name, import.meta.url));
 
+type Library = 'vsock-shim' | 'fake-nvml' | 'no-ipv6';
+
+export function compileLibrary(name: Library, output: string): void {
+  const flags = ['-std=c++23', '-O1', '-fPIC', '-shared', '-Wall', '-Wextra', '-Werror'];
+  execFileSync(process.env['CXX'] ?? 'c++', [...flags, here(`${name}.cc`), '-o', output, '-ldl'], { stdio: 'inherit' });
+}
+
 /** Compiles `<name>.cc` for the tests of this file. Returns a function that gives the library's path. */
-export function buildLibrary(name: 'vsock-shim' | 'fake-nvml' | 'no-ipv6'): () => string {
+export function buildLibrary(name: Library): () => string {
   const folder = mkdtempSync(join(tmpdir(), `${name}-`));
   const shim = join(folder, `${name}.so`);
-  beforeAll(() => {
-    const flags = ['-std=c++23', '-O1', '-fPIC', '-shared', '-Wall', '-Wextra', '-Werror'];
-    execFileSync(process.env['CXX'] ?? 'c++', [...flags, here(`${name}.cc`), '-o', shim, '-ldl'], {
-      stdio: 'inherit',
-    });
-  });
+  beforeAll(() => compileLibrary(name, shim));
   afterAll(() => rmSync(folder, { recursive: true, force: true }));
   return () => shim;
 }

@@ -1,4 +1,5 @@
 import { createHash } from 'node:crypto';
+import type { TdxEvent } from '../../../../src/attestation/evidence/attestation.js';
 
 /** An event measured by the firmware. */
 export interface FirmwareEvent {
@@ -10,6 +11,7 @@ export interface FirmwareEvent {
 const EV_NO_ACTION = 3;
 const SHA1 = 0x0004;
 const SHA256 = 0x000b;
+const SHA384 = 0x000c;
 
 const le = (value: number, bytes: number): Buffer => {
   const buffer = Buffer.alloc(bytes);
@@ -37,6 +39,15 @@ export function firmwareLog(events: readonly FirmwareEvent[]): Buffer {
   ]);
   const header = Buffer.concat([le(0, 4), le(EV_NO_ACTION, 4), Buffer.alloc(20), le(specId.length, 4), specId]);
   return Buffer.concat([header, ...events.map(record)]);
+}
+
+/** The ACPI table with the firmware's events on TDX (notes/attestation.md section 2.1). */
+export function ccel(events: readonly TdxEvent[]): Buffer {
+  const records = events.flatMap(({ imr, eventType, digest, eventPayload }) => {
+    const head = [le(imr + 1, 4), le(eventType, 4), le(1, 4), le(SHA384, 2)];
+    return [...head, digest, le(eventPayload.length, 4), eventPayload];
+  });
+  return Buffer.concat([firmwareLog([]), ...records, Buffer.alloc(64, 0xff)]);
 }
 
 function record(event: FirmwareEvent): Buffer {

@@ -23,9 +23,10 @@ export class TdxGuest {
 
   constructor(domain: TrustDomain) {
     this.#domain = domain;
-    this.measurements = directory(
-      Object.fromEntries([0, 1, 2, 3].map((index) => [`rtmr${index}:sha384`, this.#register(index)])),
-    );
+    this.measurements = directory({
+      'mrtd:sha384': { kind: 'file', open: () => ({ read: (offset, size) => slice(domain.mrTd, offset, size) }) },
+      ...Object.fromEntries([0, 1, 2, 3].map((index) => [`rtmr${index}:sha384`, this.#register(index)])),
+    });
   }
 
   set(faults: RtmrFaults): void {

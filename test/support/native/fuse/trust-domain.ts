@@ -39,6 +39,10 @@ export class TrustDomain {
     this.#rtmr2 = this.#boot.rtmrs[2];
   }
 
+  get mrTd(): Uint8Array {
+    return this.#boot.mrTd;
+  }
+
   /** RTMR0 to RTMR3, 48 bytes each. */
   get rtmrs(): TdMeasurements['rtmrs'] {
     return [this.#boot.rtmrs[0], this.#boot.rtmrs[1], this.#rtmr2, this.#rtmr3];
