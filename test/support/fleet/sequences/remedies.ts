@@ -105,7 +105,11 @@ const POLICY_EDITS: Readonly<Record<string, Remedy>> = {
   },
   ACTIVATE_ROOT: ({ site }) =>
     isPending(site) && site.editPolicy(`activate-root --root-epoch ${registered(site) - 1} --fresh-disk`),
-  APPLICATIONS_STRANDED: ({ site }) => letStay(site),
+  /** With a subject, it is about a new app epoch, for which the owner chooses fresh disks. */
+  APPLICATIONS_STRANDED: ({ site, words }, { subject }) =>
+    subject === ''
+      ? letStay(site)
+      : site.editPolicy(`app-epoch --app-id ${subject} --to ${words[words.indexOf('--to') + 1]} --fresh-disk`),
   APPLICATIONS_UNKNOWN: ({ site }) => letStay(site),
   APPLICATIONS_ON_LEAKED_ROOT: ({ site }) => site.editPolicy('move --all --fresh-disk'),
 };

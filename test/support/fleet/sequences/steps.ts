@@ -194,8 +194,7 @@ const TASKS = {
     await delay(3_000);
     await oracle.storeData();
   },
-  rotateApp: (world: World) =>
-    pursue(world, `rotate --app ${PINNED} --to ${world.oracle.truth.appEpoch + 1} --fresh-disk`),
+  rotateApp: (world: World) => pursue(world, `rotate --app ${PINNED} --to ${world.oracle.truth.appEpoch + 1}`),
   /** With `same number`, the operator copies the command of the last time. */
   async leakApp(world: World, number: 'next number' | 'same number') {
     const { oracle } = world;
