@@ -4,6 +4,7 @@ import { decodePrpcBinary } from '../../src/http/prpc/decode-request.js';
 import { decodePrpcJson } from '../../src/http/prpc/decode-json.js';
 import { decodePrpcQuery } from '../../src/http/prpc/decode-query.js';
 import { encodePrpcJson } from '../../src/http/prpc/encode-json.js';
+import { withOwnNumbers } from '../../src/http/prpc/upstream-numbers.js';
 import { mutateJson } from '../engine/codec-mutator.js';
 import { anyOf } from '../engine/properties.js';
 import { check, type Target } from '../engine/target.js';
@@ -38,6 +39,7 @@ export const target: Target = {
           );
         },
         () => void decodePrpcBinary(schema, input),
+        () => void decodePrpcBinary(schema, withOwnNumbers(input, [[1000, 1]])),
         () => void decodePrpcQuery(schema, Buffer.from(input).toString('latin1')),
       ]),
     ),

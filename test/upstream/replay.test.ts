@@ -38,8 +38,8 @@ async function kmsThatAllows({ appId, composeFile, launch }: RecordedBoot, at: n
   return kms;
 }
 
-async function replay({ port }: Replica, { target, contentType, evidence, message }: RecordedRequest) {
-  const place = { protocol: 'https:', port, ...(await replayedCaller(evidence)) };
+async function replay({ port }: Replica, { target, contentType, evidence, message }: RecordedRequest, at: number) {
+  const place = { protocol: 'https:', port, ...(await replayedCaller(evidence, at)) };
   return send(place, target, JSON.stringify(message), contentType === null ? {} : { 'content-type': contentType });
 }
 
@@ -56,7 +56,7 @@ describe.for(RECORDED_BOOTS)('the boot %s', (name) => {
     const kms = await kmsThatAllows(boot, boot.at);
     const answers = new Map<string, Record<string, unknown>>();
     for (const recorded of boot.requests) {
-      const { status, text, json } = await replay(kms, recorded);
+      const { status, text, json } = await replay(kms, recorded, boot.at);
       expect(status, `${recorded.target}: ${text}`).toBe(200);
       answers.set(recorded.target, json);
     }
@@ -89,7 +89,7 @@ it("the VMM's requests for sealing keys get the same answers, with the same sign
   for (const [time, group] of Map.groupBy(exchanges, ({ answer }) => Number(answer?.['timestamp'] ?? at))) {
     const kms = await kmsThatAllows(recording('tdx'), time);
     for (const { answer, ...recorded } of group) {
-      const { status, json } = await replay(kms, recorded);
+      const { status, json } = await replay(kms, recorded, time);
       expect(status === 200 ? json : status).toEqual(answer ?? 400);
     }
   }

@@ -28,13 +28,16 @@ async function signedAgain({ wire, platform, stack }: Attestation, reportData: U
   return { ...rest, platform: { ...platform, quote } };
 }
 
-/** @param evidence hex; null for an anonymous caller */
-export async function replayedCaller(evidence: string | null): Promise<{ key?: string; cert?: string }> {
+/**
+ * @param evidence hex; null for an anonymous caller
+ * @param at Unix seconds
+ */
+export async function replayedCaller(evidence: string | null, at: number): Promise<{ key?: string; cert?: string }> {
   if (evidence === null) return {};
   const recorded = decodeAttestation(Buffer.from(evidence, 'hex'));
   const { key, cert } = await makeClientCertificate(null, {
     evidence: { attest: (reportData) => signedAgain(recorded, reportData) },
-    clock: () => Date.now() / 1000,
+    clock: () => at,
     random: randomBytes,
   });
   return { key, cert };
