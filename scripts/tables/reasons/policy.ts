@@ -83,6 +83,10 @@ export const POLICY = [
     text: 'The machine booted under compromised keys, cannot show which root it booted under, or asks for compromised keys without running under later ones. A pinned epoch, an old disk and old sealed variables all cause such a request. If the machine runs, copy its data out. Then deploy it on an empty disk, with the new root pin, no app epoch pin and newly sealed variables, as [after a leak](docs/guides/after-a-leak.md)',
   },
   {
+    codes: ['APP_EPOCH_PINNED'],
+    text: 'The host has pinned an earlier app epoch. Under a contract, a version boots only under the newest app epoch that lists it. Remove the pin',
+  },
+  {
     codes: ['ROOT_NOT_SHOWN'],
     text: "The guest's address of the KMS [shows an earlier root](docs/guides/rotating-keys.md#what-clients-see) than that of its application. Use the host name in the message. If the guest pins the earlier root, and that root has not leaked, let its application stay there with `dstack policy stay` instead. If that root has leaked, [leave it](docs/guides/after-a-leak.md#leave-the-leaked-root)",
   },

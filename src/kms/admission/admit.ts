@@ -18,6 +18,7 @@ import { callerBootInfo } from './caller-boot-info.js';
 import { checkProof, type ProofRequest, type ProofRules, provenEpochs } from './check-proof.js';
 import { denialInContext, isDenial } from '../authorization/denial.js';
 import { assertSafeCurrentKeys } from '../epochs/compromised-keys.js';
+import { assertBootUnderNewestEpoch } from '../epochs/contract-boot.js';
 import { type EpochRequest, grantEpochs } from '../epochs/grant-epochs.js';
 import type { ReleasePolicy } from '../epochs/release-policy.js';
 import { assertNotReplayed } from '../epochs/replayed-evidence.js';
@@ -81,11 +82,13 @@ export interface Admission extends Authorization {
  *   ServiceError INVALID_ARGUMENT (VM configuration, ticket, boot record or epochs of the request)
  */
 export function admit(request: AdmissionRequest, rules: ReleaseRules): Promise<Admission> {
-  const ofApp: Grant = (info, decision) => {
-    const { grantRules } = rules.authorizer;
+  const ofApp: Grant = async (info, decision) => {
+    const { grantRules, epochSource } = rules.authorizer;
     const granted = grantEpochs(request, info, decision, grantRules);
     const allowed = { appId: info.appId, decision, granted, keyring: grantRules.keyring };
-    assertSafeCurrentKeys(request, allowed, () => provenEpochs(request, allowed, rules));
+    const proven = (): KeyEpochs | null => provenEpochs(request, allowed, rules);
+    assertSafeCurrentKeys(request, allowed, proven);
+    await assertBootUnderNewestEpoch(request, info, allowed, epochSource, () => proven() !== null);
     assertNotReplayed(request, allowed);
     checkProof(request, allowed, rules);
     return granted;
@@ -101,9 +104,9 @@ export function admitSource(
   return admitWith(request, rules, ofKms);
 }
 
-type Grant = (info: BootInfo, decision: Authorization) => KeyEpochs;
+type Grant = (info: BootInfo, decision: Authorization) => Promise<KeyEpochs>;
 
-const ofKms: Grant = (_info, { epochs }) => ({ rootEpoch: epochs?.rootEpoch ?? 0, appEpoch: 0 });
+const ofKms: Grant = async (_info, { epochs }) => ({ rootEpoch: epochs?.rootEpoch ?? 0, appEpoch: 0 });
 
 async function admitWith(given: AdmissionRequest, rules: AdmissionRules, grant: Grant): Promise<Admission> {
   const request = rules.sevSnpKeyRelease
@@ -138,7 +141,7 @@ async function check(
   const authorization = await decide(rules.authorizer, request, info);
   assertBound(request, authorization);
   assertAudiences(request, authorization);
-  const keyEpochs = grant(info, authorization);
+  const keyEpochs = await grant(info, authorization);
   const config = vmConfig === '' ? verified.attestation.stack.config : vmConfig;
   const image = { hash: info.osImageHash, vmConfig: config, composeHash: info.composeHash };
   const unchecked =

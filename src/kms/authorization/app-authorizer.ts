@@ -135,6 +135,8 @@ export type EpochSource =
       readonly kind: 'monotonic';
       /** `currentRoot` by the newest block, whose entries may not be confirmed yet. */
       unconfirmedRoot(): Promise<CurrentRoot | undefined>;
+      /** True only if the application's contract says that this app epoch does not list the version. */
+      omitsVersion(version: Pick<BootInfo, 'appId' | 'composeHash'>, appEpoch: number): Promise<boolean>;
     };
 
 /** Asks without a machine to decide about. */

@@ -270,7 +270,7 @@ export function createDevPolicy(gatewayAppId: string): AppAuthorizer {
     development: true,
     authorizeApp: authorize,
     authorizeKms: authorize,
-    epochSource: { kind: 'monotonic', unconfirmedRoot: async () => undefined },
+    epochSource: { kind: 'monotonic', unconfirmedRoot: async () => undefined, omitsVersion: async () => true },
     appEpoch: async () => 0,
     appRootEpoch: async () => undefined,
     currentRoot: async () => undefined,

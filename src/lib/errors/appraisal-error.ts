@@ -53,6 +53,8 @@ export type AppraisalCode =
   | 'KEYS_LEAKED'
   /** A guest called an address that shows another root than that of its keys. */
   | 'ROOT_NOT_SHOWN'
+  /** Under a contract, a boot asks for an earlier app epoch than the newest that lists its version. */
+  | 'APP_EPOCH_PINNED'
   | 'SESSION_OTHER_MACHINE';
 
 /** The evidence is genuine but not acceptable as such: debug mode, old TCB, image binding, closed gate. */

@@ -70,9 +70,9 @@ it.each(['old', 'epochs'] as const)(
       const { text } = await runChainCommand(action as ChainAction, { ...command?.opts<ChainOptions>(), config }, {});
       return delay(1000, await runScript(node, text));
     };
-    const call = async (app: TestApp, method = 'GetAppKey') => {
+    const call = async (app: TestApp, method = 'GetAppKey', request = {}) => {
       const client = await vi.waitFor(() => attestedClient(portOf(kms), machineOf(app)), SOON);
-      return (await client.call(method, {}).finally(() => client.close())).json();
+      return (await client.call(method, request).finally(() => client.close())).json();
     };
 
     const onboard = new URL(`http://127.0.0.1:${port}`);
@@ -109,6 +109,17 @@ it.each(['old', 'epochs'] as const)(
     const appId = String(created.exec(await send(line))?.[1]);
     const deployed = { ...app, appId: Buffer.from(appId, 'hex') };
     expect(await call(deployed)).toHaveProperty('disk_crypt_key', expect.stringMatching(/^\w{64}$/));
+    if (generation === 'epochs') {
+      // The first version stays in app epoch 0. The second is listed there too, to read its old data.
+      const second = { ...deployed, composeHash: Buffer.alloc(32, 2) };
+      const listSecond = `register --app-id ${appId} --compose-hash ${second.composeHash.toString('hex')} --device ${DEVICE}`;
+      await send(`${listSecond} --app-epoch 1 --activate --fresh-disk`);
+      await send(`${listSecond} --app-epoch 0`);
+      expect(await call(deployed, 'GetAppKey', { app_epoch: 0 })).toMatchObject({ app_epoch: 0 });
+      expect(await call(second, 'GetAppKey', { app_epoch: 0 })).toHaveProperty('error', expect.stringContaining('pin'));
+      expect(await call(second)).toMatchObject({ app_epoch: 1 });
+      expect(await call(second, 'GetKey', { name: 'a', app_epoch: 0 })).toHaveProperty('key');
+    }
     await send(`revoke --app-id ${appId} --compose-hash ${app.composeHash.toString('hex')}`);
     expect(await call(deployed)).toMatchObject({
       code: 'MEASUREMENT_NOT_FOUND',

@@ -3,6 +3,7 @@ import type { VerifiedAttestation } from '../../../src/attestation/evidence/veri
 import type { AdmissionRequest } from '../../../src/kms/admission/admit.js';
 import type { KeyEpochs } from '../../../src/kms/authorization/app-authorizer.js';
 import { assertSafeCurrentKeys } from '../../../src/kms/epochs/compromised-keys.js';
+import { assertBootUnderNewestEpoch } from '../../../src/kms/epochs/contract-boot.js';
 import { grantEpochs } from '../../../src/kms/epochs/grant-epochs.js';
 import { assertNotReplayed } from '../../../src/kms/epochs/replayed-evidence.js';
 import { hasLeakMark, withLeakMark } from '../../../src/kms/keys/leak-mark.js';
@@ -154,4 +155,29 @@ it('the mark of a leak is that of the specification', () => {
   const scalar = withLeakMark(Buffer.alloc(32, 0x44));
   expect(hex(scalar)).toBe(`${'44'.repeat(24)}56abf5200e917c10`);
   expect([hasLeakMark(scalar), hasLeakMark(Buffer.alloc(32, 0x44))]).toEqual([true, false]);
+});
+
+const PINNED = 'AppraisalError APP_EPOCH_PINNED';
+
+it.each<[Row[0], listedIn: number[], hasProof: boolean, string]>([
+  ['a boot flow', [0], false, 'accepted'],
+  ['a boot flow', [0, 1], false, PINNED],
+  ['a boot flow', [0, 2], false, PINNED],
+  ['an AMD guest of app epoch 0', [0, 2], false, PINNED],
+  ['an AMD guest of app epoch 0', [0, 2], true, 'accepted'],
+  ['an AMD guest of app epoch 1', [0, 2], false, 'accepted'],
+  ['a boot flow at its disk', [0, 2], false, 'accepted'],
+  ['a machine of app epoch 1', [0, 2], true, 'accepted'],
+])('under a contract, %s that is listed in %j (proof: %j) and asks for app epoch 0 is %s', async (...row) => {
+  const [caller, listedIn, hasProof, expected] = row;
+  const request = { verified: CALLERS[caller], operation: 'app_get_key', isForBoot: true } as const;
+  const decision = { gatewayAppId: '', epochs: { ...registryOf('ABC', 2), appEpoch: 2 } };
+  const grant = { decision, keyring: planned, granted: { rootEpoch: 2, appEpoch: 0 } };
+  const contract = {
+    kind: 'monotonic',
+    unconfirmedRoot: async () => undefined,
+    omitsVersion: async (_: unknown, epoch: number) => !listedIn.includes(epoch),
+  } as const;
+  const ask = () => assertBootUnderNewestEpoch(request, MACHINE, grant, contract, () => hasProof);
+  expect(await outcomeOf(ask)).toBe(expected);
 });

@@ -137,4 +137,4 @@ export const AS_SERVICE = {
   },
 } as const;
 export const asChain = (unconfirmedRoot: () => Promise<CurrentEpochs | undefined>) =>
-  ({ epochSource: { kind: 'monotonic', unconfirmedRoot } }) as const;
+  ({ epochSource: { kind: 'monotonic', unconfirmedRoot, omitsVersion: async () => true } }) as const;

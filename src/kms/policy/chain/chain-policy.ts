@@ -179,6 +179,10 @@ function decisions(
       kind: 'monotonic',
       unconfirmedRoot: () =>
         answerOf(source, 'the root at the head', ({ currentRoot }, view) => currentRoot(view, view.head)),
+      omitsVersion: ({ appId, composeHash }, epoch) =>
+        answerOf(source, `version ${composeHash} of ${appId} in app epoch ${epoch}`, ({ omitsVersion }, view) =>
+          omitsVersion(view, appId, composeHash, epoch),
+        ),
     },
     hasEpochs: () => root().then(Boolean, () => false),
     sevSnpTcbRequirements: () => answerOf(source, 'the minimum firmware', ({ snpMinimum }, view) => snpMinimum(view)),

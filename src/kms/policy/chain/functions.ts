@@ -20,5 +20,6 @@ export const KMS = {
 /** Getters of DstackApp. */
 export const APP = {
   currentAppEpoch: view<[], bigint>('currentAppEpoch()', 'uint256')(),
+  listsVersion: view<[bigint, Hex], boolean>('allowedComposeHashesAtEpoch(uint256,bytes32)', 'bool'),
   allowAnyDevice: view<[], boolean>('allowAnyDevice()', 'bool')(),
 };

@@ -4,7 +4,7 @@ import type { AuthorizerInfo, CurrentEpochs } from '../../authorization/app-auth
 import type { ChainConfig } from '../../config/chain-config.js';
 import { readPublishedMinimum } from '../webhook/webhook-snp-minimum.js';
 import type { Block, View } from './block.js';
-import { KMS } from './functions.js';
+import { APP, KMS } from './functions.js';
 import { EPOCH_TOO_LARGE, MAX_EPOCH } from './requests.js';
 import { couldNotAsk } from './quorum.js';
 
@@ -92,6 +92,13 @@ export async function appEpoch(view: View, appId: string, block: Block = view.co
   }
   if (block !== view.head) return appEpoch(view, appId, view.head);
   throw new PolicyError('NOT_REGISTERED', outcome.reason || "the application's contract reverted");
+}
+
+/** Both blocks must say so. A contract with rules of its own has no such list, and so does not. */
+export async function omitsVersion(view: View, appId: string, composeHash: string, epoch: number): Promise<boolean> {
+  const call = APP.listsVersion(BigInt(epoch), `0x${composeHash.padStart(64, '0')}`);
+  const answers = await Promise.all([view.confirmed, view.head].map((block) => block.probe(`0x${appId}`, call)));
+  return answers.every((isListed) => isListed === false);
 }
 
 /** The stricter of both blocks: a higher minimum applies at once, a lower one when it is confirmed. */

@@ -4,6 +4,7 @@ export {
   appEpoch,
   currentRoot,
   generationAt,
+  omitsVersion,
   publicFacts,
   publicInfo,
   publishedRoot,
