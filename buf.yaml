@@ -35,6 +35,3 @@ breaking:
       - proto/dstack/kms/v1/kms.proto
     RPC_SAME_REQUEST_TYPE:
       - proto/dstack/kms/v1/kms.proto
-    # `Weakness`, until the baseline is that of dstack-node 0.8.
-    MESSAGE_NO_DELETE:
-      - proto/dstack/kms/v1/admin.proto
