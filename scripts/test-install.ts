@@ -151,7 +151,7 @@ if (isSampled('a tarball of the installed folder', 4))
   });
 
 if (isSampled('packing a used clone', 4))
-  void test("a clone packs the same files after the quick start, among stray files and without git", () => {
+  void test('a clone packs the same files after the quick start, among stray files and without git', () => {
     const listOf = (file: string): string[] => sh('clone', `tar -tzf ${file} | cut -d/ -f2- | sort`).split('\n');
     const fresh = listOf(tarball);
     const start = 'npm start -- --compose docker-compose.yaml --kms-port 0 --agent-port 0';
