@@ -55,7 +55,7 @@ it('the printed steps end the outage, and no revoked version gets a key', { time
   expect(stderr).toMatch(/its import undoes them.*\n +- apps\.\w+\.composeHashes (c3){32}\n/);
   expect(await repair([COPY, /^dstack policy revoke /, DRAFT])).toMatch(/or they are undone:\n +\+ osImages 0+1\n/);
   await fleet.serves('kept');
-  expect(withRemedies(fleet.log())).toMatch(/Run `dstack fleet status`.*only then run `dstack policy renumber/);
+  expect(withRemedies(fleet.log())).toMatch(/Run `dstack fleet status`.*Only then .* run `dstack policy renumber/);
 
   // The backup has only one of two lost revocations, and one instance has restarted.
   const early = await revokeFirst('with a backup');
