@@ -20,7 +20,6 @@ const INTERFACES = (['0x1e079198', '0xc396c1b0'] as const).map((id) =>
 );
 
 const HAS_IMAGE = contractFunction<[bigint, Hex], boolean>('allowedOsImagesAtEpoch(uint256,bytes32)', 'bool');
-const ALLOWS_ANY_IMAGE = contractFunction<[], boolean>('allowAnyOsImage()', 'bool')();
 
 export async function registerApp(
   plan: Plan,
@@ -69,7 +68,7 @@ export async function registerApp(
 /** No contract can be asked about an epoch before it is current, and an application's own list of OS images begins empty in each. */
 async function demandImagesInNextEpoch(plan: Plan, { contract, current }: Rows): Promise<void> {
   const { head } = plan.view;
-  if ((await head.probe(contract, ALLOWS_ANY_IMAGE)) !== false) return;
+  if ((await head.probe(contract, APP.allowAnyOsImage)) !== false) return;
   const images = (await plan.historyOf(contract)).changes.filter(({ list }) => list.option === 'osImage');
   for (const image of images) {
     const has = async (row: bigint): Promise<boolean> =>

@@ -116,7 +116,8 @@ async function register(
   }
   if ((appId ?? newApp ?? composeHash ?? device ?? anyDevice) !== undefined)
     await registerApp(plan, kms, options, action);
-  await askContracts(plan, kms, options, action === 'check');
+  // A registration of an application alone names no machine.
+  if (action === 'check' || (composeHash ?? options.mrAggregated) !== undefined) await askContracts(plan, kms, options);
   for (const warning of unwrittenPlatformRules('.', options)) plan.note('warning', 'platforms', warning);
 }
 

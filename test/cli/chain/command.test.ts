@@ -230,7 +230,6 @@ it("names the event that has an application's id, and registers no other contrac
   const { output, text } = await run('register', { composeHash: [COMPOSE], anyDevice: true });
   const topic = /AppDeployedViaFactory \((0x\w{8})/.exec(output)?.[1];
   const id = new RegExp(`"${topic}\\w+","0x0{24}(\\w{40})"`).exec(await runScript(node, text))?.[1];
-  await send('register', IMAGE);
   expect(await run('check', { ...VERSION, appId: `0x${id}` })).toMatchObject({ status: 0 });
   for (const appId of [await deployTimelock(), node.kms])
     expect(await run('register', { appId })).toMatchObject({

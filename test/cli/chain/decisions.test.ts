@@ -35,7 +35,7 @@ it('fails while the contract denies a machine whose entries are all listed', asy
 
   await node.chain.send(APP_ID, 'addOsImageHashAtEpoch(uint256,bytes32)', 0n, OS_IMAGE);
   expect(await run('check', MACHINE)).toMatchObject(
-    says(0, `ok +decision +the contracts allow the version ${COMPOSE}\n`),
+    says(0, `ok +decision +the version ${COMPOSE} on the OS image ${OS_IMAGE} is allowed\n`),
   );
 });
 
@@ -45,7 +45,7 @@ it('needs one of the images that it finds, and each image that is named', async 
   await node.chain.send(APP_ID, 'setAllowAnyOsImage(bool)', false);
   await node.chain.send(APP_ID, 'addOsImageHashAtEpoch(uint256,bytes32)', 0n, OS_IMAGE);
   expect(await run('check', VERSION)).toMatchObject({ status: 0 });
-  expect(await run('check', { ...VERSION, osImage })).toMatchObject(says(1, `on the OS image ${osImage[0]}`));
+  expect(await run('check', { ...VERSION, osImage })).toMatchObject(says(1, `on the OS image ${osImage[0]} is denied`));
 });
 
 it('names the platforms that pass, and says when it cannot ask', async () => {
@@ -58,7 +58,7 @@ it('names the platforms that pass, and says when it cannot ask', async () => {
 it('asks about a KMS too', async () => {
   const kms = { osImage: [OS_IMAGE], mrAggregated: [MEASUREMENT], kmsDevice: [DEVICE] };
   await runScript(node, (await run('register', kms)).text);
-  expect(await run('check', kms)).toMatchObject(says(0, 'the contracts allow the KMS'));
+  expect(await run('check', kms)).toMatchObject(says(0, `the KMS ${MEASUREMENT} is allowed`));
   await node.chain.send(node.kms, 'setAllowAnyTeeVariant(bool)', false);
   expect(await run('check', kms)).toMatchObject(says(1, 'TEE variant not allowed'));
 });

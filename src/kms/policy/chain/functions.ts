@@ -21,5 +21,6 @@ export const KMS = {
 export const APP = {
   currentAppEpoch: view<[], bigint>('currentAppEpoch()', 'uint256')(),
   listsVersion: view<[bigint, Hex], boolean>('allowedComposeHashesAtEpoch(uint256,bytes32)', 'bool'),
+  allowAnyOsImage: view<[], boolean>('allowAnyOsImage()', 'bool')(),
   allowAnyDevice: view<[], boolean>('allowAnyDevice()', 'bool')(),
 };
