@@ -42,6 +42,9 @@ export class AgentConnection {
    * @throws DstackError
    */
   async call(path: string, message: Readonly<Record<string, unknown>>, timeoutMs = this.#timeoutMs): Promise<Answer> {
+    // JSON would send such a number as null, which the agent reads as an absent field.
+    for (const [name, value] of Object.entries(message))
+      if (typeof value === 'number' && !Number.isFinite(value)) throw new TypeError(`${name} is invalid: ${value}`);
     // An event is never repeated, since it may have been measured. So it risks no connection that the agent is closing.
     const isRepeatable = path !== '/EmitEvent';
     const request = { path, body: JSON.stringify(message), timeoutMs, mayReuse: isRepeatable };
