@@ -46,6 +46,8 @@ export interface AppKeys {
   readonly epochsUnknown?: true;
   /** The only key names that the policy let the agent serve when it got these keys; missing for any. */
   readonly declaredKeys?: readonly string[];
+  /** The version that got these keys. Only the agent records it, in a keys file that it writes. */
+  readonly composeHash?: Uint8Array;
   readonly gatewayAppId: string;
   /** PEM. */
   readonly caCert: string;
@@ -73,6 +75,7 @@ export function parseAppKeys(text: string): AppKeys {
     keyProvider: provider(file),
     ...storedEpochs(file),
     ...declaredKeysOf(file),
+    ...(file.has('compose_hash') && { composeHash: file.hex('compose_hash', 32) }),
   };
   if (![0, 65].includes(keys.k256Signature.length)) throw file.refusal('k256_signature', 'must be 65 bytes or empty');
   return keys;
@@ -90,6 +93,7 @@ export function formatAppKeys(keys: AppKeys): string {
     ca_cert: keys.caCert,
     key_provider: providerJson(keys),
     declared_keys: keys.declaredKeys && { names: keys.declaredKeys },
+    compose_hash: keys.composeHash && hex(keys.composeHash),
   });
 }
 

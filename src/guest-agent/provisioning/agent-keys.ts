@@ -24,7 +24,14 @@ import { createKmsClient, type KmsClient, type KmsClientOptions } from '../../cl
 import { kmsLookup } from '../../client/lookup-order.js';
 import { KmsReplicas } from '../../client/kms-replicas.js';
 import type { OpenTransport } from '../../http/client/transport.js';
-import { checkMeasured, checkProvider, keySource, type KeySourceInputs, pinOf } from './key-source.js';
+import {
+  checkMeasured,
+  checkProvider,
+  isOfAnotherVersion,
+  keySource,
+  type KeySourceInputs,
+  pinOf,
+} from './key-source.js';
 import { readKeysFile, writeKeysFile } from './keys-file.js';
 import { checkLaunchBinding } from './launch-binding.js';
 import { type ProofKeyInputs, proofKeyOfThisBoot } from './proof-key-file.js';
@@ -70,9 +77,12 @@ export function localKeys(
       platform === 'agent'
         ? readKeysFile(keysFile, SILENT, true)
         : readKeysFile(keysFile, log, inputs.isReadOnly ?? false);
-    checkProvider(keys, inputs);
-    log.info({ keysFile, keyProvider: keys.keyProvider.kind }, 'application keys read');
-    return keys;
+    if (!isOfAnotherVersion(keys, inputs)) {
+      checkProvider(keys, inputs);
+      log.info({ keysFile, keyProvider: keys.keyProvider.kind }, 'application keys read');
+      return keys;
+    }
+    log.info({ keysFile }, 'the keys file was written for another compose hash, and is not used');
   }
   if (pin === null && !provisioning.insecureAllowUnpinnedKms)
     throw new ConfigError('CONFIG_INVALID', `${UNPINNED}. ${HOW_TO_PIN}`);
@@ -110,7 +120,8 @@ export async function obtainKeys(inputs: KeyInputs): Promise<Provisioned> {
     { url: keyProvider.kind === 'kms' ? keyProvider.url : null, keyProviderId: hex(keyProviderId(keyProvider)) },
     'application keys received from a KMS',
   );
-  if (provisioning.writeKeysFile) await writeKeysFile(keysFile, provisioned.keys);
+  if (provisioning.writeKeysFile)
+    await writeKeysFile(keysFile, { ...provisioned.keys, composeHash: inputs.compose.hash });
   return provisioned;
 }
 
@@ -175,7 +186,11 @@ export function ifDeclaredFor(keys: AppKeys, inputs: KeyInputs): IfDeclared {
       });
     // The next start may find no KMS. An operator who has deleted the file wants that start to get new keys.
     if (provisioning.writeKeysFile && existsSync(keysFile))
-      await writeKeysFile(keysFile, { ...undeclared, ...(declaredKeys && { declaredKeys }) }).catch((error: unknown) =>
+      await writeKeysFile(keysFile, {
+        ...undeclared,
+        composeHash: inputs.compose.hash,
+        ...(declaredKeys && { declaredKeys }),
+      }).catch((error: unknown) =>
         inputs.log.warn({ error: messageChain(error) }, 'the keys file lacks the latest declared names'),
       );
     return declaredKeys;

@@ -45,6 +45,13 @@ export function keySource(inputs: KeySourceInputs): 'file' | 'kms' {
   return trusted && existsSync(keysFile) ? 'file' : 'kms';
 }
 
+/** A keys file that outlives an upgrade may hold compromised keys, so the new version asks the KMS. */
+export function isOfAnotherVersion({ composeHash }: AppKeys, { compose, config }: KeySourceInputs): boolean {
+  const { platform, provisioning } = config.core;
+  const mayAsk = compose.keyProvider === 'kms' && provisioning.source === 'auto' && platform !== 'agent';
+  return mayAsk && composeHash !== undefined && !Buffer.from(composeHash).equals(compose.hash);
+}
+
 /**
  * The pinned key provider: SubjectPublicKeyInfo (DER) of the KMS root, or the enclave measurement of a local provider.
  * null without a pin.

@@ -68,6 +68,18 @@ describe.each(PLATFORMS)('on %s', (platform) => {
   );
 });
 
+it('a repaired version ignores the keys file that the agent of the compromised one wrote', async () => {
+  const running = await RunningApplication.start('tdx');
+  await running.startAgent({ write_keys_file: true });
+  const { key } = await running.ask('GetKey', { path: 'a' });
+  const { root } = await COMPROMISES['the application'](running);
+  await running.upgrade(root.ca_pubkey);
+  await running.startAgent({ write_keys_file: true });
+  const current = await running.ask('GetKey', { path: 'a' });
+  expect(current).toMatchObject({ app_epoch: 1 });
+  expect(current['key']).not.toBe(key);
+});
+
 it('an agent with the pin of a compromised root does not boot, even if its application stays on that root', async () => {
   const running = await RunningApplication.start('nitro-enclave');
   running.edit({ rootEpoch: 0 });
