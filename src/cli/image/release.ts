@@ -28,6 +28,6 @@ export const untestedText = ({ version }: Release): string =>
   `the image is of upstream dstack ${shortQuote(version)}, which is newer than the tested ${TESTED_UPSTREAM_TAG}`;
 
 function numberOf(version: string): number | null {
-  const parts = /^v?(\d+(?:\.\d+){2,3})/.exec(version)?.[1];
+  const parts = /^v?(\d+(?:\.\d+){1,3})/.exec(version)?.[1];
   return parts === undefined ? null : release(...parts.split('.').map(Number));
 }
