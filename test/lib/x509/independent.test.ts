@@ -1,4 +1,3 @@
-import { encode } from '@msgpack/msgpack';
 import { createHash } from 'node:crypto';
 import { describe, expect, it } from 'vitest';
 import { p256ChildKey } from '../../../src/lib/crypto/p256.js';
@@ -116,7 +115,7 @@ describe('@peculiar/x509 writes byte for byte what we issue', () => {
         dstack(9, contentOf(issued.appLeaf, 9)),
         usage('app:custom'),
         dstack(8, contentOf(issued.appLeaf, 8)),
-        dstack(10, encode({ root_epoch: 0, app_epoch: 0 })),
+        dstack(10, new Uint8Array(4)),
       ],
     }));
 
