@@ -55,7 +55,8 @@ it.each<[string, object[], object, string]>([
   ['secrets that will be sealed again', [{ ...CONVERTS, allowed_envs: ['TOKEN'] }], { reseal: true }, 'written'],
   ['an ephemeral disk', [{ manifest_version: '3', requirements: { ephemeral_data_disk: true } }], {}, 'written'],
   ['another key provider', [{ key_provider: 'local' }], {}, 'written'],
-  ['no version', [], {}, 'written'],
+  ['an application whose versions are revoked', [], {}, 'has no allowed version'],
+  ['that application with a fresh disk', [], { freshDisk: true }, 'written'],
 ])('a new app epoch for %s', async (_, versions, more, expected) => {
   const { options, outcome } = await site(versions);
   expect(await outcome(() => appEpoch({ ...options, to: 1, ...more }))).toContain(expected);
@@ -94,7 +95,8 @@ it.for([
   expect(await outcomeFor([{ ...OLD_PIN, ...CONVERTS }, NEW_PIN])).toContain('pins another root');
   expect(await outcomeFor([{}])).toContain(NO_CONVERSION);
   expect(await outcomeFor([NEW_PIN, CONVERTS])).toBe('written');
-  expect(await outcomeFor([OLD_PIN], { freshDisk: true })).toBe('written');
+  expect(await outcomeFor([OLD_PIN], { freshDisk: true })).toContain('pins another root');
+  expect(await outcomeFor([{}], { freshDisk: true })).toBe('written');
 });
 
 it('checks a move that takes effect at the next activation', async () => {
@@ -102,6 +104,18 @@ it('checks a move that takes effect at the next activation', async () => {
   expect(await plain.outcome(() => move(plain.options))).toContain(NO_CONVERSION);
   const converting = await site([{ ...NEW_PIN, ...CONVERTS }], { rootEpoch: 0 });
   expect(await converting.outcome(() => move(converting.options))).toBe('written');
+});
+
+it('checks a version that is allowed between a move and the activation', async () => {
+  const { options, outcome, fileOf } = await site([CONVERTS], { rootEpoch: 0 });
+  await move(options);
+  const allowing = (members: object, more = {}) => outcome(() => allow(fileOf(members), { ...options, ...more }));
+  expect(await allowing({})).toContain(NO_CONVERSION);
+  expect(await allowing({ ...OLD_PIN, ...CONVERTS })).toContain('pins another root');
+  expect(await allowing({ ...NEW_PIN, ...CONVERTS })).toBe('written');
+  expect(await allowing(NEW_PIN, { freshDisk: true })).toBe('written');
+  await stay(options);
+  expect(await allowing({})).toBe('written');
 });
 
 it('stops no step after a leak', async () => {

@@ -11,7 +11,13 @@ import type { CommandResult } from '../command-result.js';
 import { LOSE_MUTUAL_TLS } from '../delayed-effects.js';
 import { shellSystem } from '../shared/development/system-file.js';
 import { appIdOf } from '../shared/project/id-of-file.js';
-import { bootsOnOldDisk, CANNOT_CONVERT, SEE_DISKS, strandingRefusal } from '../shared/project/new-keys.js';
+import {
+  bootsOnOldDisk,
+  CANNOT_CONVERT,
+  SEE_DISKS,
+  strandedVersions,
+  strandingRefusal,
+} from '../shared/project/new-keys.js';
 import { ANYWHERE, namesPlatforms } from '../shared/project/platforms.js';
 import { readAppCompose } from '../shared/project/project.js';
 import { entryOf, refused } from './changes.js';
@@ -79,6 +85,8 @@ export async function allow(file: string | undefined, options: PolicyOptions): P
         appId === undefined || hash === undefined || policy.lists([...entry, 'composeHashes'], hash)
           ? []
           : checkMove(before, appId, compose, options);
+      if (appId !== undefined && compose !== undefined && !facts.isEnclave)
+        assertBootsUnderNextRoot(before, appId, compose, options);
       if (hash !== undefined) policy.add([...entry, 'composeHashes'], hash);
       for (const image of images) policy.add([...entry, 'osImages'], image);
       for (const device of devices) policy.add([...entry, 'devices'], device);
@@ -144,6 +152,25 @@ function checkMove(parts: PolicyParts, appId: string, file: AppCompose | undefin
     throw new CommandError('REFUSED', lines.join('\n'));
   }
   return ['Note: seal the secrets again for this version. A machine does not boot with those of the earlier root.'];
+}
+
+/**
+ * An application without a stay gets the keys of a registered root at its activation, on whatever version it runs then.
+ * @throws CommandError REFUSED if a machine with this new version would not boot
+ */
+function assertBootsUnderNextRoot(parts: PolicyParts, appId: string, file: AppCompose, options: PolicyOptions): void {
+  const entry = parts.apps?.get(appId);
+  if (parts.general === null || typeof entry !== 'object' || entry.rootEpoch !== undefined) return;
+  const { rootEpochs, currentRootEpoch: current } = parts.general;
+  const next = rootEpochs.slice(current + 1).at(-1);
+  const hash = hex(file.hash);
+  if (next === undefined || current < firstSafeEpochOf(options) || entry.composeHashes.includes(hash)) return;
+  const change = { appId, versions: [hash], root: { pin: next.caPubkey, isActive: false } };
+  // `dstack policy move` has asked for the secrets already.
+  const stranded = strandedVersions(change, [file], { ...options, reseal: true });
+  const keep =
+    'The application follows the root that is registered. Keep it on its root with `dstack policy stay --app-id`';
+  if (stranded.length > 0) throw new CommandError('REFUSED', strandingRefusal(stranded, keep).join('\n'));
 }
 
 /** A boot flow sends no pin, so the policy and the address must lead it to its root. @param pin hex; empty for none */

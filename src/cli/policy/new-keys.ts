@@ -8,6 +8,7 @@ import {
   type KeyChange,
   strandedVersions,
   strandingRefusal,
+  unknownDisks,
 } from '../shared/project/new-keys.js';
 import { firstSafeEpochOf } from './command.js';
 import type { PolicyDocument } from './document.js';
@@ -24,8 +25,12 @@ export function editKeys(
   return edit(options, (policy) => {
     const before = policy.review().parts;
     const notes = change(policy);
-    const changes = [...keyChanges(before, policy.review().parts, options)];
-    const stranded = changes.flatMap((one) => strandedVersions(one, files, options));
+    const after = policy.review().parts;
+    const stranded = [...keyChanges(before, after, options)].flatMap((one) => [
+      // A retired application has no version either, so only the one that the command names is asked for one.
+      ...(one.appId === options.appId ? unknownDisks(one.appId, versionsOf(after, one.appId), options) : []),
+      ...strandedVersions(one, files, options),
+    ]);
     if (stranded.length > 0) throw new CommandError('REFUSED', strandingRefusal(stranded, keep).join('\n'));
     return notes;
   });
@@ -48,6 +53,11 @@ function* keyChanges(before: PolicyParts, after: PolicyParts, options: PolicyOpt
     if (to > from && from >= firstSafeEpochOf(options))
       yield { appId, versions, root: { pin: rootEpochs[to]?.caPubkey ?? '', isActive: to <= wasCurrent } };
   }
+}
+
+export function versionsOf({ apps }: PolicyParts, appId: string): readonly string[] {
+  const entry = apps?.get(appId);
+  return typeof entry === 'object' ? entry.composeHashes : [];
 }
 
 /** The allowed versions of an application, without its enclaves. Only an enclave's hash is an OS image too. */

@@ -1,5 +1,5 @@
 // The planned rotation of one application, which moves it to a higher app epoch.
-import { versionsWithDisk } from '../../policy/new-keys.js';
+import { versionsOf, versionsWithDisk } from '../../policy/new-keys.js';
 import { pastOfApp, readPast } from '../../policy/past.js';
 import {
   composeFilesOf,
@@ -7,6 +7,7 @@ import {
   stepsAfter,
   strandedVersions,
   strandingRefusal,
+  unknownDisks,
 } from '../../shared/project/new-keys.js';
 import { composeFilesOfApp } from '../folder/apps.js';
 import { policyOf } from '../policy/store-contents.js';
@@ -72,7 +73,10 @@ async function demandSafeToRaise({ run, appId }: App): Promise<void> {
   const policy = await policyOf(fleet);
   if (policy === null) return;
   const files = [...composeFilesOfApp(fleet, appId), ...composeFilesOf(newKeys)];
-  const stranded = strandedVersions({ appId, versions: versionsWithDisk(policy, appId), root: null }, files, newKeys);
+  const stranded = [
+    ...unknownDisks(appId, versionsOf(policy, appId), newKeys),
+    ...strandedVersions({ appId, versions: versionsWithDisk(policy, appId), root: null }, files, newKeys),
+  ];
   if (stranded.length > 0) throw stoppedAt('APPLICATIONS_STRANDED', appId, strandingRefusal(stranded, KEEP_APP_EPOCH));
 }
 

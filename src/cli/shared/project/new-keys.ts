@@ -38,6 +38,8 @@ export function bootsOnOldDisk({ text, keyProvider }: AppCompose): boolean {
 export const CANNOT_CONVERT =
   'cannot open its old disk, since its app-compose.json lacks requirements.unsafe_allow_disk_migration';
 
+const OTHER_PIN = 'pins another root, and boots on no disk. Revoke it once no machine runs it';
+
 function obstacleOf(file: AppCompose | undefined, root: NewRoot | null, reseals: boolean): string | null {
   if (file === undefined)
     return 'is not known to open its old disk. If it does, give its app-compose.json to --compose';
@@ -45,7 +47,7 @@ function obstacleOf(file: AppCompose | undefined, root: NewRoot | null, reseals:
   const pin = hex(file.keyProviderId);
   const pinsNewRoot = pin === root?.pin;
   if (pinsNewRoot && root.isActive) return null;
-  if (root !== null && pin !== '' && !pinsNewRoot) return 'pins another root. Revoke it once no machine runs it';
+  if (root !== null && pin !== '' && !pinsNewRoot) return OTHER_PIN;
   if (!bootsOnOldDisk(file)) return CANNOT_CONVERT;
   // A version that pins the next root has yet to be deployed, and gets its secrets then.
   if (reseals || pinsNewRoot || file.allowedEnvs.length === 0) return null;
@@ -58,12 +60,22 @@ export function strandedVersions(
   files: readonly AppCompose[],
   { freshDisk = false, reseal = false }: NewKeysOptions,
 ): string[] {
-  if (freshDisk) return [];
   const byHash = new Map(files.map((file) => [hex(file.hash), file]));
   return versions.flatMap((hash) => {
     const obstacle = obstacleOf(byHash.get(hash), root, reseal);
-    return obstacle === null ? [] : [`Version ${hash} of ${appId} ${obstacle}.`];
+    // A fresh disk does not help a version whose pin the KMS will no longer serve.
+    const counts = freshDisk ? obstacle === OTHER_PIN && root?.isActive === true : obstacle !== null;
+    return counts ? [`Version ${hash} of ${appId} ${obstacle}.`] : [];
   });
+}
+
+/** Machines may still have the disks of revoked versions, and the next version must open them. */
+export function unknownDisks(appId: string, allowed: readonly string[], { freshDisk }: NewKeysOptions): string[] {
+  return allowed.length > 0 || freshDisk === true
+    ? []
+    : [
+        `Application ${appId} has no allowed version, so none is known to open its old disks. Allow the next version first.`,
+      ];
 }
 
 const LISTED_VERSIONS = 20;
@@ -85,5 +97,8 @@ export const KEEP_APP_EPOCH = 'Keep the present app epoch';
 export function stepsAfter({ freshDisk = false, reseal = false }: NewKeysOptions): string[] {
   if (freshDisk)
     return ['Its machines no longer boot on their old disks. Seal its secrets again, and deploy it on fresh disks.'];
-  return reseal ? ['Seal its secrets again now. A machine does not boot until it has the new file.'] : [];
+  return [
+    ...(reseal ? ['Seal its secrets again now. A machine does not boot until it has the new file.'] : []),
+    'Restart each of its machines before you deploy a version that cannot convert its disk.',
+  ];
 }
