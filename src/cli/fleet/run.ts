@@ -37,9 +37,12 @@ export function warn({ say, warnings = [] }: Run, found: Finding): void {
   for (const line of `Warning: ${found.text}`.split('\n')) say(line);
 }
 
-/** Repeats `look` until its result is settled, or the replicas have had time to follow a change. Returns the last result. */
-export async function pollUntil<T>(look: () => Promise<T>, isSettled: (result: T) => boolean): Promise<T> {
-  const until = performance.now() + SETTLING.total;
+/**
+ * Repeats `look` until its result is settled, or the replicas have had time to follow a change. Returns the last result.
+ * @param extraMs more time for that
+ */
+export async function pollUntil<T>(look: () => Promise<T>, isSettled: (result: T) => boolean, extraMs = 0): Promise<T> {
+  const until = performance.now() + SETTLING.total + extraMs;
   for (let pause = SETTLING.firstPause; ; pause *= 1.5) {
     const isLast = performance.now() > until;
     const result = await look();

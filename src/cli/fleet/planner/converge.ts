@@ -1,7 +1,9 @@
 // The one loop of the planner: observe, plan, take the steps. It records no progress, so a killed command loses nothing.
+import { WINDOW_MS } from '../../../kms/policy/chain/allowance.js';
 import { trustedRoots } from '../../shared/fleet-folder/roots.js';
 import { factOf, type Finding, PersonMustAct, REPEAT } from '../finding.js';
 import { machinesOf } from '../machines/any-platform.js';
+import { isOnChain } from '../policy/by-hand.js';
 import { readPolicy } from '../policy/change-policy.js';
 import type { PolicyView, Wait } from '../policy/policy.js';
 import { pollUntil, type Run } from '../run.js';
@@ -46,6 +48,8 @@ export async function converge(run: Run, rules: readonly Rule[], first?: Sightin
       items = await pollUntil(
         async () => renew(await sight()).then(() => plan(rules, situation, outcomes)),
         (later) => !mayPass(later),
+        // On a chain, a replica that has just been allowed may go on denying itself by older blocks.
+        isOnChain(run.fleet) && items.some((item) => isHold(item) && item.hold === 'no-source') ? WINDOW_MS : 0,
       );
     const steps = items.filter(isStep);
     if (steps.length === 0) return finish(run, seen.picture, items);
