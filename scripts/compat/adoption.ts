@@ -1,4 +1,5 @@
 import assert from 'node:assert/strict';
+import { hash, randomBytes } from 'node:crypto';
 import { readFileSync, writeFileSync } from 'node:fs';
 import { resolve } from 'node:path';
 import { readJson, type Releases } from './checkout.ts';
@@ -11,17 +12,21 @@ export async function tryAdoption({ release, today }: Releases): Promise<void> {
   nameDevices();
   const address = async (): Promise<string> => `127.0.0.1:${await today.call('freePort', 0)}`;
   const service = await address();
+  const [adminPort, token] = [await today.call('freePort', 0), randomBytes(16).toString('hex')];
+  const { identity, image } = (await release.call('loadConfigFile', 'fleet/kms.toml')).core;
   const head = `policy = ["policy.json"]
 root_ca = "kms-keys/root-ca.crt"
 machine = { simulated = true, image = "registry.example.com/kms@sha256:${'1'.repeat(64)}" }
 settings.core.auth_api.webhook.url = "http://${service}"
+settings.core.identity.issuer = ${JSON.stringify(identity.issuer)}
+settings.core.image.gcp_pcr0 = ${JSON.stringify(image.gcp_pcr0)}
 `;
   let added = '';
   for (const name of ['b', 'c'])
     added += `[[replica]]\nname = "${name}"\nurl = "https://${await address()}"\nadmin = "https://${await address()}"\n`;
   const apply = (replicas: string, status: number, more = ''): Promise<string> => {
     writeFileSync('fleet/fleet.toml', head + replicas);
-    return today.dstack(`fleet apply --file fleet/fleet.toml${more}`, status);
+    return today.dstack(`fleet apply --file fleet/fleet.toml${more}`, status, { DSTACK_KMS_ADMIN_TOKEN: token });
   };
   const keysAt = (url: string): Promise<string[]> =>
     Promise.all([0, 1].map(async (epoch) => (await getKey(url, 'app', { root_epoch: epoch }, 'fleet')).key));
@@ -30,7 +35,7 @@ settings.core.auth_api.webhook.url = "http://${service}"
   const replace = async (url: string): Promise<void> => {
     const [keys, listed] = [await keysAt(url), readJson('fleet/policy.json').kms.mrAggregated[0]];
     assert.match(keys.join(), /^[0-9a-f]{64},[0-9a-f]{64}$/);
-    const all = `[[replica]]\nname = "a"\nurl = "${url}"\nadopted = true\n${added}`;
+    const all = `[[replica]]\nname = "a"\nurl = "${url}"\nadmin = "https://127.0.0.1:${adminPort}"\nadopted = true\n${added}`;
     await apply(all, 4);
     const [, ...machines] = await today.call('readMachines', { directory: resolve('fleet') });
     for (const machine of machines) await host.boot(machine);
@@ -42,6 +47,7 @@ settings.core.auth_api.webhook.url = "http://${service}"
   const core = {
     auth_api: { type: 'webhook', webhook: { url: `http://${service}` } },
     onboard: { auto_bootstrap_domain: '127.0.0.1' },
+    admin: { address: '127.0.0.1', port: adminPort, auth_token_hash: hash('sha256', token) },
   };
   await today
     .serving(
