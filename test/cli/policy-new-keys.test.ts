@@ -102,6 +102,8 @@ it.for([
 it('checks a move that takes effect at the next activation', async () => {
   const plain = await site([NEW_PIN], { rootEpoch: 0 });
   expect(await plain.outcome(() => move(plain.options))).toContain(NO_CONVERSION);
+  const pinned = await site([OLD_PIN], { rootEpoch: 0 });
+  expect(await pinned.outcome(() => move({ ...pinned.options, freshDisk: true }))).toContain('pins another root');
   const converting = await site([{ ...NEW_PIN, ...CONVERTS }], { rootEpoch: 0 });
   expect(await converting.outcome(() => move(converting.options))).toBe('written');
 });
@@ -112,10 +114,21 @@ it('checks a version that is allowed between a move and the activation', async (
   const allowing = (members: object, more = {}) => outcome(() => allow(fileOf(members), { ...options, ...more }));
   expect(await allowing({})).toContain(NO_CONVERSION);
   expect(await allowing({ ...OLD_PIN, ...CONVERTS })).toContain('pins another root');
+  expect(await allowing(OLD_PIN, { freshDisk: true })).toContain('pins another root');
   expect(await allowing({ ...NEW_PIN, ...CONVERTS })).toBe('written');
   expect(await allowing(NEW_PIN, { freshDisk: true })).toBe('written');
   await stay(options);
   expect(await allowing({})).toBe('written');
+});
+
+it('checks a version with the new pin also when the earlier ones are revoked', async () => {
+  const allowing = async (entry: object, more = {}): Promise<string> => {
+    const { options, outcome, fileOf } = await site([], { rootEpoch: 0, ...entry }, 1);
+    return outcome(() => allow(fileOf(NEW_PIN), { ...options, ...more }));
+  };
+  expect(await allowing({})).toContain(NO_CONVERSION);
+  expect(await allowing({}, { freshDisk: true })).toBe('written');
+  expect(await allowing({ currentAppEpoch: 1, leak: { appEpoch: 0, composeHashes: [] } })).toBe('written');
 });
 
 it('stops no step after a leak', async () => {

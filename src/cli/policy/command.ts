@@ -141,7 +141,9 @@ function assertSafePin({ general }: PolicyParts, pin: string, firstSafe: number)
  */
 function checkMove(parts: PolicyParts, appId: string, file: AppCompose | undefined, options: PolicyOptions): string[] {
   const entry = parts.apps?.get(appId);
-  const stay = typeof entry === 'object' && entry.composeHashes.length > 0 ? entry.rootEpoch : undefined;
+  // The disks of revoked versions remain. Only the first version after a leak gets a fresh disk anyway.
+  const hasDisks = typeof entry === 'object' && (entry.composeHashes.length > 0 || entry.leak === undefined);
+  const stay = hasDisks ? entry.rootEpoch : undefined;
   const laterRoots = stay === undefined ? [] : (parts.general?.rootEpochs.slice(stay + 1) ?? []);
   if (stay === undefined || laterRoots.length === 0 || stay < firstSafeEpochOf(options)) return [];
   if (file === undefined)

@@ -38,7 +38,8 @@ export function bootsOnOldDisk({ text, keyProvider }: AppCompose): boolean {
 export const CANNOT_CONVERT =
   'cannot open its old disk, since its app-compose.json lacks requirements.unsafe_allow_disk_migration';
 
-const OTHER_PIN = 'pins another root, and boots on no disk. Revoke it once no machine runs it';
+const OTHER_PIN =
+  'pins another root, so even a fresh disk does not help. It must not be allowed when the application moves';
 
 function obstacleOf(file: AppCompose | undefined, root: NewRoot | null, reseals: boolean): string | null {
   if (file === undefined)
@@ -64,7 +65,7 @@ export function strandedVersions(
   return versions.flatMap((hash) => {
     const obstacle = obstacleOf(byHash.get(hash), root, reseal);
     // A fresh disk does not help a version whose pin the KMS will no longer serve.
-    const counts = freshDisk ? obstacle === OTHER_PIN && root?.isActive === true : obstacle !== null;
+    const counts = freshDisk ? obstacle === OTHER_PIN : obstacle !== null;
     return counts ? [`Version ${hash} of ${appId} ${obstacle}.`] : [];
   });
 }
