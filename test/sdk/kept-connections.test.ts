@@ -112,7 +112,10 @@ describe.each(SDKS)('the SDK for %s', { timeout: 180_000 }, (sdk) => {
 
   it('takes no answer that arrived on an idle connection', async (context) => {
     const agent = await serve();
-    const trigger = await serve(({ answer }) => [...agent.connections][0]?.write(onTheWire('stray'), answer));
+    // Without the pause, the caller may get both in one turn of its event loop, and in either order.
+    const trigger = await serve(({ answer }) =>
+      [...agent.connections][0]?.write(onTheWire('stray'), () => setTimeout(answer, 200)),
+    );
     const { outcomes } = await callSdk(context, sdk, [agent.getKey('a'), trigger.getKey('b'), agent.getKey('c')]);
     expect(outcomes).toMatchObject(got('a', 'b', 'c'));
   });
