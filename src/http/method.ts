@@ -58,12 +58,14 @@ export interface MethodOptions<O extends DescMessage> {
    * refused, since that field is misspelt (default: unknown fields are ignored).
    */
   readonly mainFields?: readonly string[];
-  /** A field that the proto reserves. A request that has it, by name or by number, is refused with `advice`. */
-  readonly refusedField?: { readonly name: string; readonly number: number; readonly advice: string };
+  /** Refuses every unknown field that has a value. For the methods that give a key, a certificate or a signature. */
+  readonly strict?: boolean;
+  /** A GET must have one of these fields. An empty one there comes from an unset variable, and not from an SDK. */
+  readonly requiredInGet?: readonly string[];
   /** Upstream's numbers of integer fields, each with ours. Binary prpc reads both, and writes both. */
   readonly prpcNumbers?: { readonly request: FieldNumbers; readonly response: FieldNumbers };
   /**
-   * Refuses every unknown, repeated or null field, and every parameter in the query, for a method that must not leave
+   * Refuses every unknown or repeated field, and every parameter in the query, for a method that must not leave
    * part of a request unread. Implies `postOnly`.
    */
   readonly exact?: boolean;

@@ -23,7 +23,6 @@ export function decodeProtobuf<D extends DescMessage>(desc: D, body: Uint8Array,
  */
 export function checkProtobuf(desc: DescMessage, body: Uint8Array, unread?: UnreadData): ReadonlyMap<string, null> {
   const unknown = decoding(() => checkTags(desc, body));
-  for (const number of unknown) unread?.checkRefused(number);
   if (unread?.exact === true) decoding(() => checkExactBinary(desc, body));
   return new Map(unknown.slice(0, 1).map((number) => [String(number), null]));
 }
@@ -41,17 +40,22 @@ export function decoding<T>(read: () => T): T {
 
 /**
  * The library ignores the wire type of a known field, so the number 0 from a client with another schema would be the
- * empty name. Connect would report malformed text as an internal error. Returns the unknown field numbers.
+ * empty name. Connect would report malformed text as an internal error. Returns the numbers of the unknown fields
+ * that are not empty.
  */
 function checkTags(desc: DescMessage, body: Uint8Array): number[] {
   const unknown: number[] = [];
   for (const reader = new BinaryReader(body); reader.pos < reader.len;) {
     const [number, type] = reader.tag();
     const field = desc.fields.find((candidate) => candidate.number === number);
-    if (field === undefined) unknown.push(number);
-    else if (type !== wireTypeOf(field) && !(field.fieldKind === 'list' && type === WireType.LengthDelimited))
+    if (field === undefined) {
+      const value = type === WireType.LengthDelimited ? reader.bytes() : reader.skip(type, number);
+      if (value.length > 0) unknown.push(number);
+      continue;
+    }
+    if (type !== wireTypeOf(field) && !(field.fieldKind === 'list' && type === WireType.LengthDelimited))
       throw new TypeError(`invalid wire type ${type} for ${field.name}`);
-    if (field?.scalar !== ScalarType.STRING || field.fieldKind === 'map') reader.skip(type, number);
+    if (field.scalar !== ScalarType.STRING || field.fieldKind === 'map') reader.skip(type, number);
     else if (!isUtf8(reader.bytes())) throw new TypeError(`${field.name} is not UTF-8`);
   }
   return unknown;

@@ -1,4 +1,4 @@
-import { type DescField, type DescMethodUnary, isFieldSet, type Message } from '@bufbuild/protobuf';
+import { type DescField, type DescMessage, type DescMethodUnary, isFieldSet, type Message } from '@bufbuild/protobuf';
 import { hex } from '../lib/encoding/hex.js';
 import { invalidArgument } from '../lib/errors/service-error.js';
 import { checkExactQuery } from './exact-request.js';
@@ -7,10 +7,7 @@ import type { MethodOptions } from './method.js';
 /** Longest part of an unknown name that an error repeats, in characters. */
 const MAX_ECHO = 64;
 
-/** Names that choose a generation of keys, as `normalizedName` writes them, also with a misspelt end. */
-const EPOCH = /^(?:rootep|appep|epoch)/;
-
-/** Names under which callers demand that evidence holds their bytes, likewise. */
+/** Names under which callers demand that evidence holds their bytes, as `normalizedName` writes them. */
 const DEMANDS: ReadonlySet<string> = new Set([
   'challenge',
   'gpuchallenge',
@@ -45,25 +42,26 @@ export class UnreadData {
   readonly #main: readonly DescField[];
   readonly #names: ReadonlySet<string>;
   readonly #givesEvidence: boolean;
-  readonly #refused: MethodOptions<never>['refusedField'];
+  readonly #strict: boolean;
+  readonly #requiredInGet: readonly DescField[];
 
-  constructor(method: DescMethodUnary, { mainFields = [], exact = false, refusedField }: MethodOptions<never>) {
+  constructor(method: DescMethodUnary, options: MethodOptions<never>) {
+    const { mainFields = [], requiredInGet = [], exact = false, strict = false } = options;
     const { input } = method;
     this.exact = exact;
     this.#method = method;
-    this.#refused = refusedField;
+    this.#strict = strict;
     this.#names = new Set(input.fields.map(({ name }) => name));
     this.#givesEvidence = method.output.fields.some(({ name }) => EVIDENCE.has(name));
-    this.#main = input.fields.filter(({ name }) => mainFields.includes(name));
-    if (this.#main.length < mainFields.length)
-      throw new TypeError(`${input.name} lacks one of ${mainFields.join(', ')}`);
+    this.#main = fieldsNamed(input, mainFields);
+    this.#requiredInGet = fieldsNamed(input, requiredInGet);
   }
 
   /**
-   * Unknown fields may stand beside a main field, since clients can be newer than the server. Another spelling of a
-   * known field may not, unless the right one was sent too. Nor may a field that `#isBinding`, unless it
-   * repeats a demand that is read.
-   * @param sent all fields in the request, each with its value as it was written, if that is known
+   * Unless the method is strict, unknown fields may stand beside a main field, since clients can be newer than the
+   * server. Another spelling of a known field may not, unless the right one was sent too. Nor may a field that
+   * `#isBinding`, unless it repeats a demand that is read.
+   * @param sent the fields in the request that have a value, each with its value as it was written, if that is known
    * @param camelCase the codec also reads the JSON names of fields
    */
   checkNames(message: Message, sent: ReadonlyMap<string, string | null>, camelCase = false): void {
@@ -72,13 +70,13 @@ export class UnreadData {
       sent.get(field.name) ?? (camelCase ? sent.get(field.jsonName) : undefined);
     for (const [name, value] of sent) {
       if (this.#names.has(name)) continue;
-      this.checkRefused(name);
-      lacksMain ??= this.#main.length > 0 && !hasAny(message, this.#main);
       const field = this.#fieldMeant(name);
+      if (camelCase && name === field?.jsonName) continue;
+      lacksMain ??= this.#main.length > 0 && !hasAny(message, this.#main);
       const refused =
         field === undefined
-          ? lacksMain || (this.#isBinding(name) && !this.#repeats(name, value, written))
-          : !sent.has(field.name) && !(camelCase && sent.has(field.jsonName));
+          ? this.#strict || lacksMain || (this.#isBinding(name) && !this.#repeats(name, value, written))
+          : written(field) === undefined || (this.#strict && written(field) !== value);
       if (refused) throw invalidArgument(`unknown field \`${name.slice(0, MAX_ECHO)}\`: ${this.#takes()}`);
     }
   }
@@ -92,21 +90,19 @@ export class UnreadData {
     const lacksMain = !hasAny(message, this.#main.length > 0 ? this.#main : fields);
     for (const [name, value] of askedIn(query)) {
       if (name === 'json' || (name === 'encoding' && value === 'hex')) continue;
-      this.checkRefused(name);
       const field = this.#fieldMeant(name);
-      const isLost = this.#isBinding(name) && !this.#repeats(name, value, (read) => textOf(message, read));
+      if (field === undefined && value === '') continue;
+      const isLost =
+        this.#strict || (this.#isBinding(name) && !this.#repeats(name, value, (read) => textOf(message, read)));
       if (field === undefined ? !lacksMain && !isLost : value === textOf(message, field)) continue;
       const advice = field === undefined ? this.#takes() : `a POST takes ${field.name}`;
       throw invalidArgument(`parameter \`${name.slice(0, MAX_ECHO)}\` is not read: ${advice} in the body`);
     }
   }
 
-  /** @param sent the name or the number of an unknown field */
-  checkRefused(sent: string | number): void {
-    if (this.#refused === undefined) return;
-    const { name, number, advice } = this.#refused;
-    if (typeof sent === 'number' ? sent === number : normalizedName(sent) === name)
-      throw invalidArgument(`${this.#method.name} has no field \`${name}\`: ${advice}`);
+  checkGet(message: Message): void {
+    const [first] = this.#requiredInGet;
+    if (first !== undefined && !hasAny(message, this.#requiredInGet)) throw missingName(first.name);
   }
 
   /** For methods without arguments, which ignore everything else. */
@@ -116,9 +112,9 @@ export class UnreadData {
         throw invalidArgument(`unknown field \`${name.slice(0, MAX_ECHO)}\`: ${this.#takes()}`);
   }
 
-  /** Without such a field, the answer would be of another epoch, or evidence that lacks the caller's bytes. */
+  /** Without such a field, the evidence would lack the caller's bytes. */
   #isBinding(name: string): boolean {
-    return EPOCH.test(normalizedName(name)) || (this.#givesEvidence && isDemand(name));
+    return this.#givesEvidence && isDemand(name);
   }
 
   /** A client of several services may send its bytes under each name that one of them reads. */
@@ -141,6 +137,15 @@ export class UnreadData {
 export function checkGetBody(body: Uint8Array, parameters: readonly string[]): void {
   if (!/^(?:\{\s*\}|null)?$/.test(Buffer.from(body).toString().trim()))
     throw invalidArgument(`the body is not read: a GET takes ${parameters.join(', ')} in the URL`);
+}
+
+export const missingName = (field: string): Error =>
+  invalidArgument(`${field} is missing or empty: all calls without one would get the same key`);
+
+function fieldsNamed({ name, fields }: DescMessage, names: readonly string[]): DescField[] {
+  const found = fields.filter((field) => names.includes(field.name));
+  if (found.length < names.length) throw new TypeError(`${name} lacks one of ${names.join(', ')}`);
+  return found;
 }
 
 function hasAny(message: Message, fields: readonly DescField[]): boolean {

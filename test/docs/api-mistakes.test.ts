@@ -43,7 +43,7 @@ const MISTAKES = [
   [
     '/GetKey -d \'{"path":"a","name":"b"}\'',
     400,
-    "GetKey has no field `name`: write `path`. Upstream's agent ignores `name`, and would give one key for all names",
+    'unknown field `name`: GetKey takes path, purpose, algorithm, root_epoch, app_epoch, with_epochs',
   ],
   ['/GetQuote?report_data=hello', 400, 'report_data: Odd number of digits'],
   [

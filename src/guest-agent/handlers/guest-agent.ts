@@ -52,6 +52,7 @@ export const GUEST_AGENT_ROWS: AgentRows<typeof GuestAgent, GuestAgentDependenci
     rpc: ({ tlsKeys, turns }) =>
       anonymous(
         scheduled(turns, 'large', (request, call) => tlsKeys.fresh(wantedCertificate(request), evidenceOptions(call))),
+        { strict: true },
       ),
   },
 
@@ -142,7 +143,7 @@ export const GUEST_AGENT_ROWS: AgentRows<typeof GuestAgent, GuestAgentDependenci
           const { signature, signatureChain, publicKey } = signer.sign(algorithm, data);
           return { signature, signatureChain: [...signatureChain], publicKey };
         }),
-        { mainFields: ['data'] },
+        { strict: true },
       ),
   },
 
@@ -166,7 +167,7 @@ export const GUEST_AGENT_ROWS: AgentRows<typeof GuestAgent, GuestAgentDependenci
         scheduled(turns, 'large', async ({ sealedEnv }) => ({
           env: [...(await openSealedEnv(sealedEnv, sealing))].map(([key, value]) => ({ key, value })),
         })),
-        { mainFields: ['sealed_env'] },
+        { strict: true },
       ),
   },
 
@@ -179,14 +180,15 @@ export const GUEST_AGENT_ROWS: AgentRows<typeof GuestAgent, GuestAgentDependenci
           const { token, spiffeId, expiresAt } = await identity.getToken([audience], evidenceOptions(call).requester);
           return { token, spiffeId, expiresAt: BigInt(expiresAt) };
         },
-        { mainFields: ['audience'] },
+        { strict: true },
       ),
   },
 
   getSvid: {
     group: 'identity',
     v0: 'absent',
-    rpc: ({ identity }) => anonymous(({ withoutKey }, call) => svidResponse(identity, withoutKey, call.signal)),
+    rpc: ({ identity }) =>
+      anonymous(({ withoutKey }, call) => svidResponse(identity, withoutKey, call.signal), { strict: true }),
   },
 };
 

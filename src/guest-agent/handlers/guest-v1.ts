@@ -25,6 +25,7 @@ export const GUEST_V1_ROWS: AgentRows<typeof DstackGuest, GuestV1Dependencies, I
     rpc: ({ tlsKeys, turns }) =>
       anonymous(
         scheduled(turns, 'large', (request, call) => tlsKeys.fresh(wantedCertificate(request), evidenceOptions(call))),
+        { strict: true },
       ),
   },
 
@@ -38,7 +39,7 @@ export const GUEST_V1_ROWS: AgentRows<typeof DstackGuest, GuestV1Dependencies, I
           const key = giveKey('DstackGuest.GetKey', domain, derived);
           return key instanceof Promise ? key.then(keyResponse) : keyResponse(key);
         }),
-        { mainFields: ['domain'], prpcAliases: ['getKey'], prpcNumbers: EPOCH_NUMBERS.DstackGuest },
+        { strict: true, requiredInGet: ['domain'], prpcAliases: ['getKey'], prpcNumbers: EPOCH_NUMBERS.DstackGuest },
       ),
   },
 

@@ -14,7 +14,7 @@ import { parseQuery } from './query-tree.js';
 
 type Request = MessageShape<DescMessage>;
 
-/** How much of a body that is not read is searched for an epoch. */
+/** How much of a body that is not read is searched for a demand. */
 const SEARCHED_BYTES = 4096;
 
 /** The message in the body of a POST. Throws ServiceError INVALID_ARGUMENT. */
@@ -45,11 +45,12 @@ export function decodeQuery({ method, unread }: PrpcEntry, query: string | null)
     const sent = new Map<string, string | null>();
     for (const [name, node] of parseQuery(query).parts)
       if (node.kind !== 'text') sent.set(name, null);
-      else if (!isEmptyDemand(name, node.text)) sent.set(name, node.text);
+      else if (node.text !== '' && !isEmptyDemand(name, node.text)) sent.set(name, node.text);
     sent.delete('json');
     sent.delete('encoding');
     unread.checkNames(message, sent);
   } else if (query !== null) unread.checkIgnored(askedIn(query).keys());
+  unread.checkGet(message);
   return message;
 }
 

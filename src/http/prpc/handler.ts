@@ -98,11 +98,9 @@ export function prpcHandler(
     };
     const read = (): void => {
       if (verb !== 'POST' && fields.length === 0) arrived(NO_BODY);
-      else readBody(request, call, entry.maxBody, limits, arrived, (error) => fail(error, mode.beforeDispatch));
+      else readBody(request, call, entry.maxBody, limits, arrived, (error) => fail(error, mode.dispatch));
     };
-    pipeline.admit(call, read, (error, stage) =>
-      fail(error, stage === 'evidence' ? mode.beforeDispatch : mode.dispatch),
-    );
+    pipeline.admit(call, read, (error) => fail(error, mode.dispatch));
   }
 
   function respond(exchange: Exchange, entry: PrpcEntry, call: Call, encoding: PrpcEncoding, response: Answer): void {

@@ -5,20 +5,17 @@ export type PrpcEncoding = 'json' | 'protobuf';
 
 /** Encodings of one call. */
 export interface PrpcMode {
-  /** Encoding of the request body, of the answer, and of errors raised after the method was looked up. */
+  /** Encoding of the request body, the answer and errors. */
   readonly dispatch: PrpcEncoding;
-  /** Encoding of errors raised before that: refused evidence, a body that was too large or broken off. */
-  readonly beforeDispatch: PrpcEncoding;
   /** The headers name no encoding: a body decides by its first byte, and `dispatch` holds without one. */
   readonly open?: true;
   /** `?json`, the form of the SDKs: a byte order mark is refused, as by upstream dstack. */
   readonly strict?: true;
 }
 
-const JSON_THROUGHOUT: PrpcMode = { dispatch: 'json', beforeDispatch: 'json' };
+const JSON_THROUGHOUT: PrpcMode = { dispatch: 'json' };
 const JSON_BY_QUERY: PrpcMode = { ...JSON_THROUGHOUT, strict: true };
-const JSON_BY_CONTENT_TYPE: PrpcMode = { dispatch: 'json', beforeDispatch: 'protobuf' };
-const PROTOBUF: PrpcMode = { dispatch: 'protobuf', beforeDispatch: 'protobuf' };
+const PROTOBUF: PrpcMode = { dispatch: 'protobuf' };
 const OPEN: PrpcMode = { ...PROTOBUF, open: true };
 /** As `OPEN`, for clients that read text. */
 const OPEN_TO_TEXT: PrpcMode = { ...JSON_THROUGHOUT, open: true };
@@ -36,7 +33,7 @@ export function prpcMode(verb: string, query: string | null, contentType: string
   if (verb === 'GET' || verb === 'HEAD') return JSON_THROUGHOUT;
   if (query !== null && asksForJson(query)) return JSON_BY_QUERY;
   if (contentType === null) return OPEN;
-  if (isJsonContentType(contentType)) return JSON_BY_CONTENT_TYPE;
+  if (isJsonContentType(contentType)) return JSON_THROUGHOUT;
   return TYPES_OF_TEXT.test(contentType) ? OPEN_TO_TEXT : PROTOBUF;
 }
 

@@ -3,6 +3,9 @@ import { JsonReader, OPEN_OBJECT } from '../prpc/json-parse.js';
 
 const MAX_FIELDS = 4096;
 
+/** Not 0, which can be an epoch or the id of a user. */
+const EMPTY = /^(?:null|false|""|\[\s*\]|\{\s*\})$/;
+
 const UTF8 = new TextDecoder('utf-8', { fatal: true });
 
 /** The text of a JSON body, which may be a file that an editor saved with a UTF-8 mark. @throws ServiceError INVALID_ARGUMENT */
@@ -16,8 +19,8 @@ export function jsonText(body: Uint8Array): string {
 
 /**
  * The keys of a JSON object, each with the JSON text of its value; none for another value. Checks syntax and depth without building any value.
- * A key with `null` is absent.
- * @param needsValue true for a key that is also left out when it has an empty text or empty hex
+ * A key with `null`, `false` or an empty text, list or object is absent.
+ * @param needsValue true for a key that is also left out when it has empty hex
  * @throws ServiceError INVALID_ARGUMENT
  */
 export function jsonFields(text: string, needsValue?: (name: string) => boolean): ReadonlyMap<string, string> {
@@ -31,7 +34,7 @@ export function jsonFields(text: string, needsValue?: (name: string) => boolean)
       const start = reader.at;
       reader.skip();
       const value = text.slice(start, reader.at);
-      const isAbsent = value === 'null' || (['""', '"0x"'].includes(value) && needsValue?.(key));
+      const isAbsent = EMPTY.test(value) || (value === '"0x"' && needsValue?.(key));
       if (!isAbsent && fields.set(key, value).size > MAX_FIELDS)
         throw invalidArgument(`the body has more than ${MAX_FIELDS} fields`);
     }

@@ -81,7 +81,7 @@ export function kmsService(dependencies: KmsDependencies, metrics: MetricsText |
           ),
         {
           maxBody: APP_KEY_BODY,
-          mainFields: ['name'],
+          strict: true,
           prpcAliases: ['getKey'],
           rawBody: ({ key }) => key,
           releases: true,
@@ -96,7 +96,7 @@ export function kmsService(dependencies: KmsDependencies, metrics: MetricsText |
           const { rootCaCert, gatewayAppId, ...keys } = await releaseAppKey(asked, release);
           return { caCert: rootCaCert, tproxyAppId: gatewayAppId, gatewayAppId, ...keys };
         },
-        { maxBody: APP_KEY_BODY, releases: true },
+        { maxBody: APP_KEY_BODY, strict: true, releases: true },
       ),
 
       ...handoverRows('rpc', () => dependencies),
@@ -117,11 +117,12 @@ export function kmsService(dependencies: KmsDependencies, metrics: MetricsText |
           };
           return { certificateChain: [...(await signCertificate(request, release))] };
         },
-        { maxBody: EVIDENCE_BODY, releases: true },
+        { maxBody: EVIDENCE_BODY, strict: true, releases: true },
       ),
 
       issueSvid: anonymous((request, call) => issueSvid({ ...request, ...originOf(call, dependencies) }, release), {
         maxBody: EVIDENCE_BODY,
+        strict: true,
         releases: true,
       }),
 
@@ -129,6 +130,7 @@ export function kmsService(dependencies: KmsDependencies, metrics: MetricsText |
         (request, call) => issueJwtSvid({ ...request, ...originOf(call, dependencies) }, release),
         {
           maxBody: EVIDENCE_BODY,
+          strict: true,
           releases: true,
         },
       ),
@@ -158,12 +160,15 @@ export function readOnlyService(current: () => KmsDependencies): Served {
 function publicRows(current: () => KmsDependencies): Rpcs<typeof ReadOnly> {
   const shownRoot = ({ session }: CallContext): number => current().shown.epochFor(session?.hello);
   return {
-    getAppEnvEncryptPubKey: anonymous(({ appId }, call) =>
-      current().environment.get(appId, rateLimitKey(call.caller.peer), shownRoot(call)),
+    getAppEnvEncryptPubKey: anonymous(
+      ({ appId }, call) => current().environment.get(appId, rateLimitKey(call.caller.peer), shownRoot(call)),
+      { strict: true },
     ),
 
-    getSealedEnvPubKey: anonymous(({ appId, appEpoch }, call) =>
-      current().environment.getSealed(appId, rateLimitKey(call.caller.peer), shownRoot(call), appEpoch),
+    getSealedEnvPubKey: anonymous(
+      ({ appId, appEpoch }, call) =>
+        current().environment.getSealed(appId, rateLimitKey(call.caller.peer), shownRoot(call), appEpoch),
+      { strict: true },
     ),
 
     getMeta: anonymous(async (_request, call) => {

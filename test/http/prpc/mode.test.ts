@@ -1,9 +1,8 @@
 import { describe, expect, it } from 'vitest';
 import { encodingOf, prpcMode } from '../../../src/http/prpc/mode.js';
 
-const JSON_THROUGHOUT = { dispatch: 'json', beforeDispatch: 'json' };
-const JSON_BY_CONTENT_TYPE = { dispatch: 'json', beforeDispatch: 'protobuf' };
-const PROTOBUF = { dispatch: 'protobuf', beforeDispatch: 'protobuf' };
+const JSON_THROUGHOUT = { dispatch: 'json' };
+const PROTOBUF = { dispatch: 'protobuf' };
 const OPEN = { ...PROTOBUF, open: true };
 
 describe('the verb', () => {
@@ -60,8 +59,8 @@ describe('the content type', () => {
     ' application/json ',
     'application/json, application/json',
   ])('%s is JSON once a method is looked for', (contentType) => {
-    expect(prpcMode('POST', null, contentType)).toEqual(JSON_BY_CONTENT_TYPE);
-    expect(prpcMode('POST', 'json=0', contentType)).toEqual(JSON_BY_CONTENT_TYPE);
+    expect(prpcMode('POST', null, contentType)).toEqual(JSON_THROUGHOUT);
+    expect(prpcMode('POST', 'json=0', contentType)).toEqual(JSON_THROUGHOUT);
     expect(prpcMode('POST', 'json', contentType)).toEqual({ ...JSON_THROUGHOUT, strict: true });
   });
 
