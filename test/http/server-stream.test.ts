@@ -57,6 +57,17 @@ describe('health Watch', () => {
     await ended;
   });
 
+  it("sends no NOT_SERVING when the caller's own deadline ends it", async () => {
+    const { client } = await serve();
+    // Only the server knows this deadline, so the client reads all that it sends.
+    const seen: Status[] = [];
+    const watching = async (): Promise<void> => {
+      for await (const { status } of client.watch({}, { headers: { 'grpc-timeout': '1S' } })) seen.push(status);
+    };
+    await expect(watching()).rejects.toMatchObject({ code: Code.DeadlineExceeded });
+    expect(seen).toEqual([Status.SERVING]);
+  });
+
   it('stays open for an unknown service until the deadline', async () => {
     const next = (await serve()).watch({ service: 'other' }, { timeoutMs: 1500 });
     expect(await next()).toBe(Status.SERVICE_UNKNOWN);

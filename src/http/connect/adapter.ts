@@ -1,7 +1,7 @@
 import { AsyncLocalStorage } from 'node:async_hooks';
 import { createRegistry, type DescMethod, type DescService, type Message } from '@bufbuild/protobuf';
 import type { ConnectRouter, HandlerContext, ServiceImpl } from '@connectrpc/connect';
-import { compressionBrotli, compressionGzip, connectNodeAdapter } from '@connectrpc/connect-node';
+import { connectNodeAdapter } from '@connectrpc/connect-node';
 import type { Compression } from '@connectrpc/connect/protocol';
 import { Health } from '../../../gen/grpc/health/v1/health_pb.js';
 import { ServerReflection } from '../../../gen/grpc/reflection/v1/reflection_pb.js';
@@ -16,7 +16,7 @@ import { type CallLimits, ConnectCall } from './connect-call.js';
 import { healthService } from './health.js';
 import { reflectionServices } from './reflection.js';
 import { AdapterRequest, type MethodRules } from './request.js';
-import { AdapterResponse } from './response.js';
+import { AdapterResponse, COMPRESSIONS } from './response.js';
 import { servedServices } from './served-services.js';
 
 export interface ConnectOptions extends CallLimits {
@@ -59,7 +59,7 @@ export function connectAdapter(options: ConnectOptions): (exchange: Exchange) =>
       addServices(router, options);
       for (const { requestPath, method } of router.handlers) rules.set(requestPath, { method, maxBody: bodies.size });
     },
-    acceptCompression: [counted(compressionGzip), counted(compressionBrotli)],
+    acceptCompression: COMPRESSIONS.map(counted),
     // No response is compressed. Its size could reveal a secret in it, and Brotli takes seconds for a large one.
     compressMinBytes: Number.MAX_SAFE_INTEGER,
     readMaxBytes: OWN_MAX_BODY,

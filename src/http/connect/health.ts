@@ -18,12 +18,12 @@ class HealthWatch {
     this.#serving = serving;
   }
 
-  /** The current state, then each change. The last state, once `signal` is aborted, is false. */
+  /** The current state, then each change. If the listener drains, the last state is false. */
   async *states(signal: AbortSignal): AsyncIterable<boolean> {
     let state = await this.#check();
     yield state;
     while (await this.#changes(state, signal)) yield (state = !state);
-    if (state) yield false;
+    if (state && ConnectError.from(signal.reason).code === Code.Unavailable) yield false;
   }
 
   /** Resolves with true at a change, and with false when aborted. */

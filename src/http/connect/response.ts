@@ -1,5 +1,6 @@
 import { EventEmitter } from 'node:events';
 import { Code, ConnectError } from '@connectrpc/connect';
+import { compressionBrotli, compressionGzip } from '@connectrpc/connect-node';
 import { LEAST_CLAIM } from '../body-claim.js';
 import { isHttp2 } from '../body.js';
 import type { NodeResponse } from '../connection.js';
@@ -8,6 +9,8 @@ import type { Responder } from '../respond.js';
 import { whenClosed } from '../unsent-answers.js';
 import type { ConnectCall } from './connect-call.js';
 import { grpcMessage, refuseMediaType, refuseVerb } from './refusals.js';
+
+export const COMPRESSIONS = [compressionGzip, compressionBrotli] as const;
 
 type Fields = Record<string, string>;
 
@@ -56,6 +59,9 @@ export class AdapterResponse extends EventEmitter {
   writeHead(status: number, headers: Fields = {}): void {
     this.#status = status;
     this.#headers = headers;
+    // gRPC demands this list with the refusal of an encoding, where the library omits it.
+    if (this.#rpc.exchange.request.headers['grpc-encoding'] !== undefined)
+      headers['grpc-accept-encoding'] ??= COMPRESSIONS.map(({ name }) => name).join();
   }
 
   /** Returns false if the adapter must wait for 'drain'. */

@@ -28,6 +28,17 @@ async function serve(handler: RequestHandler) {
   return { path, listener };
 }
 
+it('the refusal of an encoding lists those that are accepted', async () => {
+  const client = new Client(`unix://${(await serve(handlerOf({}, () => KEY))).path}`, credentials.createInsecure(), {
+    'grpc.default_compression_algorithm': compressionAlgorithms.deflate,
+  });
+  onTestFinished(() => client.close());
+  const error = await new Promise<StatusObject | null>((resolve) =>
+    client.makeUnaryRequest(GET_KEY_PATH, same, same, Buffer.alloc(0), resolve),
+  );
+  expect([error?.code, error?.metadata.get('grpc-accept-encoding').join()]).toEqual([status.UNIMPLEMENTED, 'gzip,br']);
+});
+
 describe.each(['identity', 'gzip'] as const)('with the encoding %s', (encoding) => {
   /** Resolves to the status of a call, and to what came before it. */
   async function call(handler: RequestHandler, method: string) {
