@@ -12,9 +12,6 @@ import type { Audit } from './audit-record.js';
 import type { Exchange } from './exchange.js';
 import type { Door } from './method.js';
 
-/** Where a call was refused: `evidence` before its method was looked up, `access` by the method's access rule. */
-export type RefusalStage = 'evidence' | 'access';
-
 export interface PipelineOptions {
   readonly access: AccessTable;
   readonly audit: Audit;
@@ -46,27 +43,24 @@ export class Pipeline {
   }
 
   /** Identifies the caller and checks access. Exactly one of the two continuations is called. */
-  admit(call: Call, proceed: () => void, refuse: (error: unknown, stage: RefusalStage) => void): void {
+  admit(call: Call, proceed: () => void, refuse: (error: unknown) => void): void {
     const caller = call.connection.caller();
     if (!(caller instanceof Promise)) this.#judge(call, caller, proceed, refuse);
     else {
-      caller.then(
-        (settled) => this.#judge(call, settled, proceed, refuse),
-        (error: unknown) => refuse(error, 'evidence'),
-      );
+      caller.then((settled) => this.#judge(call, settled, proceed, refuse), refuse);
     }
   }
 
-  #judge(call: Call, caller: Caller, proceed: () => void, refuse: (error: unknown, stage: RefusalStage) => void): void {
+  #judge(call: Call, caller: Caller, proceed: () => void, refuse: (error: unknown) => void): void {
     call.caller = caller;
     // The schema is public. A client that cannot read it reports a missing service, and never sees this refusal.
     if (caller.evidence.status === 'refused' && !REFLECTION_PROCEDURES.includes(call.procedure)) {
-      refuse(withContext(caller.evidence.error, 'invalid quote'), 'evidence');
+      refuse(withContext(caller.evidence.error, 'invalid quote'));
       return;
     }
     const refusal = this.#refusal(call.procedure, caller);
     if (refusal === null) proceed();
-    else refuse(refusal, 'access');
+    else refuse(refusal);
   }
 
   /** Default deny: a procedure without a rule is refused for everybody. */

@@ -1,4 +1,5 @@
 // The platform `agent`: this agent runs in a container, and the agent of the OS image has the devices.
+import { setTimeout as delay } from 'node:timers/promises';
 import { teeVariantOf } from '../../attestation/evidence/attestation.js';
 import { noGpus } from '../../attester/gpu/no-gpus.js';
 import { createKeyDeriver } from '../../guest-agent/derive-key.js';
@@ -12,6 +13,7 @@ import { hex } from '../../lib/encoding/hex.js';
 import { ConfigError } from '../../lib/errors/config-error.js';
 import { EvidenceSourceError } from '../../lib/errors/evidence-source-error.js';
 import { ServiceError } from '../../lib/errors/service-error.js';
+import { isAlive } from '../../lib/files/live-socket.js';
 import type { AgentPlatform, PlatformInputs } from './platform.js';
 
 /**
@@ -19,6 +21,9 @@ import type { AgentPlatform, PlatformInputs } from './platform.js';
  * start sees a socket that was made later.
  */
 const ATTEMPTS_WITHOUT_SOCKET = 5;
+
+/** Milliseconds between two such attempts while the agent serves. */
+const CHECK_MS = 2_000;
 
 const COMPARED_NAME = 'dstack/agent-container';
 
@@ -72,11 +77,20 @@ export function untilAgentAnswers(inputs: PlatformInputs, attempts: KeyAttempts)
   let left = ATTEMPTS_WITHOUT_SOCKET;
   const giveUp = (cause: unknown): never => {
     if (!(cause instanceof EvidenceSourceError && cause.code === 'DEVICE_ABSENT') || --left > 0) throw cause;
-    throw new ConfigError(
-      'CONFIG_UNREADABLE',
-      `no agent listens on ${inputs.core.agentSocket}: mount the socket of the OS image's agent there, and start this container again`,
-      { cause },
-    );
+    throw nobodyListens(inputs.core.agentSocket, cause);
   };
   return untilKeysCome(() => platformBesideAgent(inputs).catch(giveUp), attempts);
+}
+
+/** Resolves when aborted. @throws ConfigError CONFIG_UNREADABLE once nobody has listened on the socket for some seconds */
+export async function whileAgentListens(socket: string, signal: AbortSignal): Promise<void> {
+  for (let failures = 0; await delay(CHECK_MS, true, { signal, ref: false }).catch(() => false);) {
+    failures = (await isAlive(socket)) ? 0 : failures + 1;
+    if (failures >= ATTEMPTS_WITHOUT_SOCKET) throw nobodyListens(socket);
+  }
+}
+
+function nobodyListens(socket: string, cause?: unknown): ConfigError {
+  const remedy = "mount the socket of the OS image's agent there, and start this container again";
+  return new ConfigError('CONFIG_UNREADABLE', `no agent listens on ${socket}: ${remedy}`, { cause });
 }

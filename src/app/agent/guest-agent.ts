@@ -16,6 +16,8 @@ import { auditTo } from '../../http/call-log.js';
 import { peerCredentials } from '../../daemon/peer-credentials.js';
 import type { AgentIdentity } from '../../guest-agent/provisioning/agent-identity.js';
 import { ServerMetrics } from '../../daemon/telemetry/server-metrics.js';
+import { ListenError } from '../../lib/errors/listen-error.js';
+import { whileAgentListens } from './beside-agent.js';
 import { listenCleartext } from './listen-cleartext.js';
 import { clockOf, type PartOverrides, prepare } from './prepare.js';
 
@@ -38,7 +40,7 @@ export interface GuestAgentApp {
   start(): Promise<AgentListeners>;
   /** Lets calls in flight finish, for `graceMs` milliseconds at most. */
   stop(graceMs: number): Promise<void>;
-  /** Rejects when the agent cannot go on after `start` has resolved: keys came that it must not use. */
+  /** Rejects when the agent cannot go on after `start` has resolved: keys came that it must not use, or a socket is lost. */
   readonly ended: Promise<void>;
 }
 
@@ -101,9 +103,18 @@ export function createGuestAgentApp(config: AgentConfig, overrides: AgentOverrid
     await Promise.all(closing.splice(0).map((end) => end()));
   }
 
+  /** Only a new start mends such a socket, so the agent ends and leaves that to its supervisor. */
+  function endWhenLost(): void {
+    for (const [name, { lost }] of open())
+      void lost?.then((cause) =>
+        fail(new ListenError('ADDRESS_NOT_AVAILABLE', `the socket ${name} is gone`, { cause })),
+      );
+  }
+
   /** @param refuse answers calls with NOT_READY until the keys come */
   async function serve(refuse: (reason: unknown) => void): Promise<AgentIdentity> {
     await sockets.open();
+    endWhenLost();
     const onFailure = (error: unknown, pauseMs: number): void => {
       log.warn({ error: messageChain(error), pauseMs }, 'no keys yet: calls are answered with NOT_READY');
       refuse(error);
@@ -116,6 +127,8 @@ export function createGuestAgentApp(config: AgentConfig, overrides: AgentOverrid
     external = await openExternalListener(inputs);
     guestApi = await openHostListener(inputs, log);
     sockets.serve(services, identity);
+    endWhenLost();
+    if (config.core.platform === 'agent') whileAgentListens(config.core.agentSocket, stopping.signal).catch(fail);
     log.info({ listeners: Object.fromEntries(open().map(([name, { address }]) => [name, address])) }, 'serving');
     overrides.onServing?.(listeners());
     return identity;

@@ -12,6 +12,8 @@ export type ListenAddress =
 /** A socket that is being listened on. */
 export interface Listener {
   readonly address: ListenAddress;
+  /** Resolves with the cause if the listener's socket file is gone, and cannot be made again. */
+  readonly lost?: Promise<unknown>;
   /**
    * Takes no new connections, lets requests in flight finish (HTTP/1.1 answers close the connection, HTTP/2 clients get
    * GOAWAY) and destroys what is left after `graceMs` milliseconds. Resolves when every connection is closed and the

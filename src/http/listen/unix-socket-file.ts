@@ -1,4 +1,3 @@
-import type { Stats } from 'node:fs';
 import { chmod, lstat, mkdir, mkdtemp, rename, rm, rmdir, unlink } from 'node:fs/promises';
 import { dirname, join } from 'node:path';
 import { ListenError } from '../../lib/errors/listen-error.js';
@@ -10,6 +9,8 @@ export const MAX_SOCKET_PATH = process.platform === 'linux' ? 107 : 103;
 
 /** A socket file created by this process. */
 export interface SocketFile {
+  /** False once the file was removed or replaced. */
+  isThere(): Promise<boolean>;
   /** Removes the file, unless another one has replaced it. */
   remove(): Promise<void>;
 }
@@ -48,7 +49,11 @@ export async function placeSocketFile(
     await rm(workshop, { recursive: true, force: true });
   }
   const placed = await lstat(path);
-  return { remove: () => removeIfSame(path, placed) };
+  const isThere = async (): Promise<boolean> => {
+    const found = await unlessAbsent(lstat(path));
+    return found?.dev === placed.dev && found.ino === placed.ino;
+  };
+  return { isThere, remove: async () => void ((await isThere()) && (await unlessAbsent(unlink(path)))) };
 }
 
 /** Only a socket without a listening server may be replaced, or an empty folder. */
@@ -62,9 +67,4 @@ async function requireReplaceable(path: string): Promise<void> {
     });
   if (!found.isSocket()) throw new ListenError('NOT_A_SOCKET', `${path} exists and is not a socket`);
   if (await isAlive(path)) throw new ListenError('ADDRESS_IN_USE', `another server is listening on ${path}`);
-}
-
-async function removeIfSame(path: string, placed: Stats): Promise<void> {
-  const found = await unlessAbsent(lstat(path));
-  if (found !== null && found.dev === placed.dev && found.ino === placed.ino) await unlessAbsent(unlink(path));
 }

@@ -1,8 +1,14 @@
-import { createServer, type Socket } from 'node:net';
+import { stat } from 'node:fs/promises';
+import { createServer, type Server, type Socket } from 'node:net';
+import { dirname } from 'node:path';
+import { setTimeout as delay } from 'node:timers/promises';
 import type { Peer } from '../caller/caller.js';
 import { Acceptor, startListening, stopServer } from './acceptor.js';
 import type { Listener, ListenOptions, PeerCredentials } from './listener.js';
 import { placeSocketFile, type SocketFile } from './unix-socket-file.js';
+
+/** Milliseconds between two checks that the socket file is still there. */
+const CHECK_MS = 2_000;
 
 export interface UnixPlace {
   /** Path of the socket; missing folders are made. */
@@ -26,31 +32,59 @@ export interface UnixListenOptions extends ListenOptions {
 }
 
 /**
- * HTTP/1.1 and cleartext HTTP/2 (prior knowledge) on a unix socket. A stale socket file is replaced. The file is
- * removed when the listener stops, unless another one has replaced it.
+ * HTTP/1.1 and cleartext HTTP/2 (prior knowledge) on a unix socket. A stale socket file is replaced, and a deleted one is
+ * made again. The file is removed when the listener stops, unless another one has replaced it.
  *
  * Rejects with ListenError (see `placeSocketFile`) or the system's error.
  */
 export async function listenUnix(place: UnixPlace, options: UnixListenOptions): Promise<Listener> {
   const acceptor = new Acceptor(options);
-  const server = createServer({ pauseOnConnect: true }, (socket) =>
-    acceptor.acceptCleartext(socket, unixPeer(place.path, socket, options.peerCredentials)),
-  );
-  let file: SocketFile | null = null;
-  if (place.inheritedFd !== undefined) await startListening(server, { fd: place.inheritedFd });
-  else {
-    try {
-      file = await placeSocketFile(place.path, place.mode ?? 0o777, (path) => startListening(server, { path }));
-    } catch (error) {
-      server.close();
+  /** An earlier one goes on serving the containers that have mounted its file. */
+  const servers: Server[] = [];
+  const listen = async (where: { readonly path: string } | { readonly fd: number }): Promise<void> => {
+    const server = createServer({ pauseOnConnect: true }, (socket) =>
+      acceptor.acceptCleartext(socket, unixPeer(place.path, socket, options.peerCredentials)),
+    );
+    await startListening(server, where);
+    servers.push(server);
+  };
+  const placeFile = (): Promise<SocketFile> => {
+    const before = servers.length;
+    return placeSocketFile(place.path, place.mode ?? 0o777, (path) => listen({ path })).catch((error: unknown) => {
+      for (const server of servers.splice(before)) server.close();
       throw error;
-    }
+    });
+  };
+  const address = { kind: 'unix', path: place.path } as const;
+  const stopServers = async (graceMs: number): Promise<void> =>
+    void (await Promise.all(servers.map((server) => stopServer(server, acceptor, graceMs))));
+  if (place.inheritedFd !== undefined) {
+    await listen({ fd: place.inheritedFd });
+    return { address, stop: stopServers };
   }
+
+  let file = await placeFile();
+  const stopping = new AbortController();
+  const lost = Promise.withResolvers<unknown>();
+  const restore = async (): Promise<void> => {
+    if (await file.isThere()) return;
+    // A deleted folder had an owner and a mode that this process does not know.
+    await stat(dirname(place.path));
+    file = await placeFile();
+  };
+  const watching = (async (): Promise<void> => {
+    const waited = (): Promise<boolean> =>
+      delay(CHECK_MS, true, { signal: stopping.signal, ref: false }).catch(() => false);
+    while (await waited()) await restore().catch(lost.resolve);
+  })();
   return {
-    address: { kind: 'unix', path: place.path },
+    address,
+    lost: lost.promise,
     stop: async (graceMs) => {
-      await file?.remove();
-      await stopServer(server, acceptor, graceMs);
+      stopping.abort();
+      await watching;
+      await file.remove();
+      await stopServers(graceMs);
     },
   };
 }

@@ -180,6 +180,14 @@ describe('the start', () => {
     await expect(app.ended).rejects.toThrow('no agent listens on');
   });
 
+  it('ends too if the socket dies while it serves', { timeout: 60_000 }, async () => {
+    const other = await startAgent();
+    const { app, socket } = await startContainer(other.directory);
+    await other.app.stop(0);
+    expect(await post(socket, 'GetKey', { path: 'db' })).toHaveProperty('key');
+    await expect(app.ended).rejects.toThrow('no agent listens on');
+  });
+
   it.for([
     [{ default: { core: { provisioning: { source: 'kms' } } } }, 'the keys are those of the boot flow'],
     [{ default: { core: { provisioning: { write_keys_file: true } } } }, 'the keys are those of the boot flow'],

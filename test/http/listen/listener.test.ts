@@ -290,7 +290,9 @@ describe('caller', () => {
     }));
     const json = await raw(listener, ...post('/prpc/GetTempCaCert?json', ''));
     expect(JSON.parse(json.body)).toEqual({ error: 'invalid quote: report data mismatch', code: 'UNAUTHORIZED' });
-    const binary = await raw(listener, ...post('/prpc/GetTempCaCert', '', 'Content-Type: application/json'));
+    const byType = await raw(listener, ...post('/prpc/GetTempCaCert', '', 'Content-Type: application/json'));
+    expect(byType.body).toBe(json.body);
+    const binary = await raw(listener, ...post('/prpc/GetTempCaCert', '', 'Content-Type: application/octet-stream'));
     expect(binary.headers['content-type']).toBe('application/octet-stream');
     const connect = await raw(listener, ...post(GET_KEY_PATH, '{}', 'Content-Type: application/json'));
     expect([connect.status, JSON.parse(connect.body)]).toMatchObject([
@@ -300,7 +302,13 @@ describe('caller', () => {
     expect(
       (await raw(listener, ...post(GET_KEY_PATH, '{}', 'Content-Type: application/json; charset=utf8'))).status,
     ).toBe(401);
-    expect(audit.map(({ code }) => code)).toEqual(['UNAUTHORIZED', 'UNAUTHORIZED', 'UNAUTHORIZED', 'UNAUTHORIZED']);
+    expect(audit.map(({ code }) => code)).toEqual([
+      'UNAUTHORIZED',
+      'UNAUTHORIZED',
+      'UNAUTHORIZED',
+      'UNAUTHORIZED',
+      'UNAUTHORIZED',
+    ]);
   });
 
   it.each([
