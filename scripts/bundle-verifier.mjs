@@ -6,6 +6,7 @@ import { reachedFiles } from './reached-files.mjs';
 import { licensesOf } from './third-party-licenses.mjs';
 
 const ENTRY = 'src/attestation/index';
+const NODE_ENTRY = 'src/verifier/library';
 
 function onLog(_level, { message }) {
   throw new Error(message);
@@ -43,32 +44,37 @@ export async function bundleVerifier(file) {
   writeFileSync(file, await bundleForBrowsers(join(root, `${ENTRY}.ts`), dirname(file)));
 }
 
-/** The same with Node's own cryptography, which is many times as fast. Its packages are among those of the other. */
-export async function bundleVerifierForNode(file) {
+/**
+ * What `dstack-node/verify` is in Node: it checks the connection too. Its packages are among those of the other bundle.
+ * @param {'es' | 'cjs'} format
+ */
+export async function bundleVerifierForNode(file, format = 'es') {
   // For the platform `node`, the bundle would get the UMD build of jsonc-parser, which requires its files while it runs.
   const resolve = { mainFields: ['module', 'main'] };
   const bundle = await rolldown({
-    input: join(root, `${ENTRY}.ts`),
+    input: join(root, `${NODE_ENTRY}.ts`),
     platform: 'neutral',
+    transform: { define: format === 'cjs' ? { 'import.meta.url': 'undefined' } : {} },
     resolve,
     external: /^node:/,
     onLog,
   });
-  await bundle.write({ file, codeSplitting: false });
+  await bundle.write({ file, format, strict: format === 'cjs', dynamicImportInCjs: false, codeSplitting: false });
   await bundle.close();
 }
 
-/** The browsers' verifier in CommonJS, for loaders that cannot `require` an ES module, as Jest's. It goes into `cjs` below `folder`. */
+/** Both verifiers in CommonJS, for loaders that cannot `require` an ES module, as Jest's. They go into `cjs` below `folder`. */
 export async function bundleVerifierForRequire(folder) {
   const code = await bundleForBrowsers(join(root, `${ENTRY}.ts`), folder, 'cjs');
   mkdirSync(join(folder, 'cjs'), { recursive: true });
   writeFileSync(join(folder, 'cjs/verify.js'), code);
+  await bundleVerifierForNode(join(folder, 'cjs/node.js'), 'cjs');
   writeFileSync(join(folder, 'cjs/package.json'), '{"type":"commonjs"}\n');
 }
 
-/** Copies those declarations of `dist` that describe the bundle into `folder`. */
+/** Copies those declarations of `dist` that describe the bundles into `folder`. */
 export function copyDeclarations(dist, folder) {
-  for (const file of reachedFiles(dist, [`${ENTRY}.d.ts`])) {
+  for (const file of reachedFiles(dist, [`${NODE_ENTRY}.d.ts`])) {
     mkdirSync(dirname(join(folder, file)), { recursive: true });
     copyFileSync(join(dist, file), join(folder, file));
   }

@@ -19,8 +19,14 @@ const SDKS: readonly Sdk[] = [
     manifest: 'sdk/typescript/package.json',
     sources: [
       'sdk/typescript',
-      // `@dstack/sdk/verify` is a bundle of the first folder, which may import only from the second.
+      // `@dstack/sdk/verify` is a bundle of the library's files and of what they import.
+      'src/verifier/library.ts',
+      'src/verifier/get-evidence.ts',
+      'src/verifier/verified-fetch.ts',
+      'src/verifier/verified-keys.ts',
       'src/attestation',
+      'src/http/client',
+      'src/native',
       'src/lib',
       'scripts/bundle-verifier.mjs',
       'scripts/reached-files.mjs',

@@ -26,7 +26,7 @@ export interface UrlAnswer extends UrlResponse {
   readonly replica: string | null;
   /** The server's time by its header `Date`, unix milliseconds; null if it shows none. */
   readonly date: number | null;
-  /** Certificate of the server, DER; null over plain HTTP and on a kept connection. Only an `authority` checks it. */
+  /** Certificate of the server, DER; null over plain HTTP. Only an `authority` checks it. */
   readonly certificate: Uint8Array | null;
 }
 
@@ -83,9 +83,7 @@ async function exchange(
   try {
     const request = { body, headers, maxBytes: maxAnswer, signal };
     const answer =
-      kept === null
-        ? await lastRequestOver(await connect(), url, request)
-        : { ...(await kept.request(url, request, connect)), certificate: null };
+      kept === null ? await lastRequestOver(await connect(), url, request) : await kept.request(url, request, connect);
     const date = Date.parse(answer.date ?? '');
     return {
       ...answer,

@@ -1,21 +1,31 @@
 import type { Socket } from 'node:net';
-import { ANSWER_MS, type UrlResponse } from '../attestation/verdict/judge-url.js';
+import { ANSWER_MS, type Get } from '../attestation/verdict/judge-url.js';
+import type { KeptConnection } from '../http/client/kept-connection.js';
+import { connectUnverified } from '../http/client/unpooled.js';
 import { messageChain } from '../lib/errors/base.js';
 import { VerifyInputError } from '../lib/errors/verify-input-error.js';
 
 /**
- * The library's request for evidence, which also shows the server's certificate.
- * @param socket a connection to use and close, in place of a new one
- * @throws VerifyInputError UNAVAILABLE
+ * The library's requests for evidence, which also show the server's certificate. They share a connection while the
+ * server keeps it open, because behind a balancer another one might reach another instance.
+ * @param first a connection to begin with, in place of a new one
+ * @returns throws VerifyInputError UNAVAILABLE
  */
-export async function getEvidence(url: URL, maxBytes: number, socket?: Socket): Promise<UrlResponse> {
-  const { lastRequestOver, requestUnverified } = await import('../http/client/unpooled.js');
-  const request = { body: null, headers: {}, maxBytes, signal: AbortSignal.timeout(ANSWER_MS) };
-  const response = socket === undefined ? requestUnverified(url, request) : lastRequestOver(socket, url, request);
-  return response.catch(noAnswerFrom(url));
+export function evidenceOver(kept: KeptConnection, first?: Socket): Get {
+  const unused = [first];
+  return (url, maxBytes) => {
+    const signal = AbortSignal.timeout(ANSWER_MS);
+    const connect = async (): Promise<Socket> => unused.pop() ?? connectUnverified(url, signal);
+    return kept.request(url, { body: null, headers: {}, maxBytes, signal }, connect).catch(noAnswerFrom(url));
+  };
 }
 
-export function noAnswerFrom({ origin }: URL): (cause: unknown) => never {
+/** @throws VerifyInputError UNAVAILABLE */
+export function connectTo(site: URL): Promise<Socket> {
+  return connectUnverified(site, AbortSignal.timeout(ANSWER_MS)).catch(noAnswerFrom(site));
+}
+
+function noAnswerFrom({ origin }: URL): (cause: unknown) => never {
   return (cause) => {
     throw new VerifyInputError('UNAVAILABLE', `${origin} gives no answer: ${messageChain(cause)}`, { cause });
   };

@@ -1,7 +1,9 @@
-// `dstack-node/verify` in Node. Unlike a browser it can see a server's certificate, and so verify a connection.
+// `dstack-node/verify` and `@dstack/sdk/verify` in Node. Unlike a browser it can see a server's certificate, and so verify a connection.
 import type { EvidenceVerdict, Expected, Input, UrlOptions } from '../attestation/index.js';
-import { verifyUrlWith } from '../attestation/library/url-request.js';
-import { getEvidence } from './get-evidence.js';
+import { urlVerifier } from '../attestation/library/url-request.js';
+import { notAttestedConnection } from '../attestation/verdict/check.js';
+import { KeptConnection } from '../http/client/kept-connection.js';
+import { evidenceOver } from './get-evidence.js';
 
 export * from '../attestation/index.js';
 export { createVerifiedFetch, type VerifiedFetchOptions } from './verified-fetch.js';
@@ -12,10 +14,22 @@ export { createVerifiedFetch, type VerifiedFetchOptions } from './verified-fetch
  * @param expect the owner's `expect.json`, or expected values. They must name the compose file or the OS image
  * @throws as `verifyEvidence`, and VerifyInputError UNAVAILABLE when the server gives no evidence
  */
-export function verifyUrl(
+export async function verifyUrl(
   url: string | URL,
   expect: Expected | Input,
   options: UrlOptions = {},
 ): Promise<EvidenceVerdict> {
-  return verifyUrlWith(getEvidence, url, expect, options);
+  const verify = urlVerifier(url, expect, options);
+  if (options.fetch !== undefined) {
+    if (URL.parse(url)?.protocol === 'https:' && !isForwardedAccepted(options)) throw notAttestedConnection(HIDDEN_KEY);
+    return verify(null);
+  }
+  const kept = new KeptConnection();
+  return verify(evidenceOver(kept)).finally(() => kept.close());
 }
+
+const isForwardedAccepted = ({ accept }: UrlOptions): boolean => Array.isArray(accept) && accept.includes('forwarded');
+
+const HIDDEN_KEY =
+  "the option fetch hides the server's TLS key, so a proxy could pass on another machine's evidence. " +
+  'To fetch only the collateral with it, give sources: publicServices(fetch) in its place';

@@ -3,16 +3,18 @@ import { X509Certificate } from 'node:crypto';
 import type { Socket } from 'node:net';
 import type { TLSSocket } from 'node:tls';
 import type { UrlVerifier } from '../attestation/library/url-request.js';
-import { ANSWER_MS } from '../attestation/verdict/judge-url.js';
+import { isReady, KeptConnection } from '../http/client/kept-connection.js';
 import { AppraisalError } from '../lib/errors/appraisal-error.js';
 import { VerifyInputError } from '../lib/errors/verify-input-error.js';
 import { certificatePem } from '../lib/x509/pem.js';
-import { getEvidence, noAnswerFrom } from './get-evidence.js';
+import { connectTo, evidenceOver } from './get-evidence.js';
 
 /** Collateral is valid for weeks, but a vendor may revoke a machine earlier. */
 const LONGEST_VERDICT_MS = 3_600_000;
-/** Each instance behind a balancer has its own key, so one request may meet several that are new. */
-const MAX_CONNECTIONS = 16;
+/** For one request. Another is needed only if the site has changed its key, or has closed the verified connection. */
+const MAX_VERIFICATIONS = 4;
+/** A handshake costs far less than a quote, so this many are spent to meet a verified instance behind a balancer again. */
+const MAX_SEARCHES = 64;
 
 export interface VerifiedConnection {
   readonly socket: Socket;
@@ -25,7 +27,7 @@ export class VerifiedKeys {
   readonly #verify: UrlVerifier;
   /** The end of each key's verdict. A key is a SubjectPublicKeyInfo in hex. */
   readonly #ends = new Map<string, number>();
-  readonly #verifying = new Map<string, Promise<void>>();
+  readonly #verifying = new Map<string, Promise<Socket | null>>();
 
   /** @param verify must demand the connection */
   constructor(site: URL, verify: UrlVerifier) {
@@ -33,54 +35,73 @@ export class VerifiedKeys {
     this.#verify = verify;
   }
 
-  /** A new connection to a verified key, on which nothing has been sent. @throws as `verifyUrl` */
+  /** A connection to a verified key, which has carried at most requests for evidence. @throws as `verifyUrl` */
   async connect(): Promise<VerifiedConnection> {
-    const { connectUnverified } = await import('../http/client/unpooled.js');
     const refusals = new Map<string, unknown>();
-    for (let count = 0; count < MAX_CONNECTIONS; count++) {
-      const socket = await connectUnverified(this.#site, AbortSignal.timeout(ANSWER_MS)).catch(
-        noAnswerFrom(this.#site),
-      );
-      let isVerified = false;
+    for (let verifications = 0, searches = 0; verifications < MAX_VERIFICATIONS;) {
+      const socket = await connectTo(this.#site);
+      let key = '';
       try {
-        const key = keyOf(socket as TLSSocket);
-        const endsAt = this.#ends.get(key) ?? 0;
-        isVerified = Date.now() < endsAt;
-        if (isVerified) return { socket, endsAt };
+        const known = this.#ifVerified(socket);
+        if (known !== null) return known;
+        if (searches-- > 0) {
+          socket.destroy();
+          continue;
+        }
+        verifications++;
+        key = keyOf(socket);
         if (refusals.has(key)) throw refusals.get(key);
-        await this.#verifyOnce(key, socket).catch((error: unknown) => {
-          // A site that has just renewed its certificate no longer names this key. The next connection tells.
-          if (!(error instanceof AppraisalError) || error.code !== 'CONNECTION_NOT_ATTESTED') throw error;
-          refusals.set(key, error);
-        });
-      } finally {
-        if (!isVerified) socket.destroy();
+        const open = await this.#verifyOnce(key, socket);
+        const verified = open && this.#ifVerified(open);
+        if (verified !== null) return verified;
+        open?.destroy();
+        searches = MAX_SEARCHES;
+      } catch (error) {
+        socket.destroy();
+        // A site that has just renewed its certificate no longer names this key. The next connection tells.
+        const isUnnamed = error instanceof AppraisalError && error.code === 'CONNECTION_NOT_ATTESTED';
+        if (!isUnnamed || refusals.has(key)) throw error;
+        refusals.set(key, error);
       }
     }
-    const problem = `${this.#site.origin} showed no verified TLS key on ${MAX_CONNECTIONS} connections in a row`;
+    const problem = `${this.#site.origin} closes each verified connection, and new ones show other TLS keys`;
     throw refusals.values().next().value ?? new VerifyInputError('UNAVAILABLE', problem);
   }
 
-  /** Callers that meet the same key share one verification. */
-  #verifyOnce(key: string, socket: Socket): Promise<void> {
-    const verifying = this.#verifying.get(key) ?? this.#verifyOver(socket).finally(() => this.#verifying.delete(key));
+  #ifVerified(socket: Socket): VerifiedConnection | null {
+    const endsAt = isReady(socket) ? (this.#ends.get(keyOf(socket)) ?? 0) : 0;
+    return Date.now() < endsAt ? { socket, endsAt } : null;
+  }
+
+  /**
+   * Callers that meet the same key share one verification, and each keeps its own connection.
+   * @returns the connection to go on with; null if the server has closed it
+   */
+  #verifyOnce(key: string, socket: Socket): Promise<Socket | null> {
+    const shared = this.#verifying.get(key);
+    if (shared !== undefined) return shared.then(() => socket);
+    const verifying = this.#verifyOver(socket).finally(() => this.#verifying.delete(key));
     this.#verifying.set(key, verifying);
     return verifying;
   }
 
-  /** The first request for evidence takes this connection, because another one might reach another instance. */
-  async #verifyOver(socket: Socket): Promise<void> {
-    const unused = [socket];
-    const { tlsKey, claims } = await this.#verify((url, maxBytes) => getEvidence(url, maxBytes, unused.pop()));
-    if (tlsKey === null) throw new TypeError('a verdict that demands the connection has a key');
-    const now = Date.now();
-    for (const [key, endsAt] of this.#ends) if (endsAt <= now) this.#ends.delete(key);
-    this.#ends.set(tlsKey.spki, Math.min(Date.parse(String(claims['validUntil'])), now + LONGEST_VERDICT_MS));
+  async #verifyOver(socket: Socket): Promise<Socket | null> {
+    const kept = new KeptConnection();
+    try {
+      const { tlsKey, claims } = await this.#verify(evidenceOver(kept, socket));
+      if (tlsKey === null) throw new TypeError('a verdict that demands the connection has a key');
+      const now = Date.now();
+      for (const [key, endsAt] of this.#ends) if (endsAt <= now) this.#ends.delete(key);
+      this.#ends.set(tlsKey.spki, Math.min(Date.parse(String(claims['validUntil'])), now + LONGEST_VERDICT_MS));
+      return kept.take();
+    } finally {
+      kept.close();
+    }
   }
 }
 
 /** The key that the server has proved, as OpenSSL reads it. Given DER, Node would first look for PEM inside it. */
-function keyOf(socket: TLSSocket): string {
-  const { publicKey } = new X509Certificate(certificatePem(socket.getPeerCertificate().raw));
+function keyOf(socket: Socket): string {
+  const { publicKey } = new X509Certificate(certificatePem((socket as TLSSocket).getPeerCertificate().raw));
   return publicKey.export({ type: 'spki', format: 'der' }).toString('hex');
 }

@@ -149,6 +149,18 @@ describe('after esbuild with its defaults', () => {
     expect(await outputOf(await bundled(program, format))).toBe(ON_SERVERS.map((name) => `${name} ok`).join('\n'));
   });
 
+  it.each([[[]], [['--no-experimental-require-module']]])(
+    "the SDK's verifier checks the connection after `require`, with %j",
+    async (flags: string[]) => {
+      const program = `const library = require('@dstack/sdk/verify');
+        import('${root}/test/interop/runtimes/probes/verifier.mjs')
+          .then(({ checkVerifier }) => checkVerifier(library, JSON.parse(process.argv[1])))
+          .then(() => console.log(typeof library.createVerifiedFetch));`;
+      const args = [...flags, '-e', program, JSON.stringify(system.given)];
+      expect((await run(process.execPath, args, { cwd: folder })).stdout).toBe('function\n');
+    },
+  );
+
   it('the verifier for browsers needs no module of Node', async () => {
     const stdin = { contents: "export * from 'dstack-node/verify';", resolveDir: application };
     const { metafile } = await build({ stdin, bundle: true, write: false, metafile: true, logLevel: 'silent' });

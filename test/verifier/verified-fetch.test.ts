@@ -24,8 +24,10 @@ async function startSite(machine: VerifiableMachine, identity: Identity, named =
   const server = createServer(identity, async (request, response) => {
     const { pathname, search, searchParams } = new URL(request.url ?? '', 'https://site');
     if (pathname === '/attestation') {
+      if (site.refusals-- > 0) return response.writeHead(429).end();
       site.verifications++;
       site.beforeEvidence();
+      response.shouldKeepAlive = site.keepsConnections;
       return response.end(JSON.stringify(await statementOf(machine, searchParams.get('challenge') ?? '', site.named)));
     }
     site.served.push(pathname);
@@ -41,6 +43,9 @@ async function startSite(machine: VerifiableMachine, identity: Identity, named =
     port,
     url: `https://127.0.0.1:${port}`,
     named,
+    keepsConnections: true,
+    /** So many requests for evidence are told to come again. */
+    refusals: 0,
     verifications: 0,
     connections: 0,
     served: [] as string[],
@@ -136,18 +141,43 @@ it('sends nothing to a machine with other code, to one that names no key, or to 
   await expect(createVerifiedFetch(url, ...argumentsFor(machine))(url)).rejects.toMatchObject(failed('UNAVAILABLE'));
 });
 
-it('verifies each instance behind a balancer that takes them in turn', async () => {
+async function startBalancer(count: number) {
   const machine = await startMachine('tdx');
-  const sites = [await startSite(machine, OWN), await startSite(machine, RENEWED)];
+  const sites = await Promise.all(
+    Array.from({ length: count }, (_, at) => startSite(machine, identityOf(`site ${at}`))),
+  );
   let turn = 0;
-  const balancer = createTcpServer((socket) => forward(socket, Number(sites[turn++ % 2]?.port)));
+  const balancer = createTcpServer((socket) => forward(socket, Number(sites[turn++ % count]?.port)));
   const url = `https://127.0.0.1:${await listen(balancer as Server)}`;
-  const fetch = createVerifiedFetch(url, ...argumentsFor(machine));
-  for (let count = 0; count < 4; count++) await (await fetch(`${url}/close`)).text();
-  expect(sites.map(({ verifications, served }) => [verifications, served.length])).toEqual([
-    [1, 2],
-    [1, 2],
-  ]);
+  const total = (key: 'verifications' | 'connections') => sites.reduce((sum, site) => sum + site[key], 0);
+  return { url, sites, total, fetch: createVerifiedFetch(url, ...argumentsFor(machine)) };
+}
+
+it('behind a balancer with 16 instances, the first request needs one quote, and each instance one', async () => {
+  const { url, sites, total, fetch } = await startBalancer(16);
+  expect(await (await fetch(`${url}/close`, SECRET)).text()).toBe('secret');
+  expect([total('verifications'), total('connections')]).toEqual([1, 1]);
+  for (let count = 1; count < 32; count++) await (await fetch(`${url}/close`)).text();
+  expect(sites.map(({ verifications, served }) => [verifications, served.length])).toEqual(sites.map(() => [1, 2]));
+});
+
+it('behind that balancer, concurrent first requests keep their connections', async () => {
+  const { url, total, fetch } = await startBalancer(16);
+  const bodies = await Promise.all(Array.from({ length: 48 }, async () => (await fetch(url, SECRET)).text()));
+  expect([new Set(bodies), total('verifications'), total('connections')]).toEqual([new Set(['secret']), 16, 48]);
+});
+
+it('finds the verified instance again if it closes the connection after the evidence', async () => {
+  const { url, sites, total, fetch } = await startBalancer(16);
+  for (const site of sites) site.keepsConnections = false;
+  expect([await (await fetch(url, SECRET)).text(), total('verifications')]).toEqual(['secret', 1]);
+  expect(sites.filter(({ received }) => received !== '')).toEqual([sites[0]]);
+});
+
+it('asks the same instance again when it was busy', async () => {
+  const { url, sites, total, fetch } = await startBalancer(16);
+  for (const site of sites) site.refusals = 1;
+  expect([await (await fetch(url, SECRET)).text(), total('connections')]).toEqual(['secret', 1]);
 });
 
 it('goes through the tunnel of HTTPS_PROXY', async () => {
@@ -160,7 +190,7 @@ it('goes through the tunnel of HTTPS_PROXY', async () => {
   });
   vi.stubEnv('HTTPS_PROXY', `http://127.0.0.1:${await listen(proxy as unknown as Server)}`);
   expect(await (await fetch(site.url, SECRET)).text()).toBe('secret');
-  expect(targets).toEqual([`127.0.0.1:${site.port}`, `127.0.0.1:${site.port}`]);
+  expect(targets).toEqual([`127.0.0.1:${site.port}`]);
 });
 
 it('follows redirects within the origin, and contacts no other', async () => {

@@ -10,18 +10,8 @@ import { assertRecord, kindOf, usage } from './arguments.js';
 import { ifAccepted } from './judge-evidence.js';
 import { checkedExpected, checkedOptions, OPTIONS } from './judge-options.js';
 
-/** @param get for the application, unless the caller gave a `fetch`; null for `fetch` */
+/** @param get for the application; null for `fetch` */
 export type UrlVerifier = (get: Get | null) => Promise<EvidenceVerdict>;
-
-/** `verifyUrl` for any runtime. */
-export async function verifyUrlWith(
-  get: Get | null,
-  url: string | URL,
-  expect: Expected | Input,
-  given: UrlOptions,
-): Promise<EvidenceVerdict> {
-  return urlVerifier(url, expect, given)(get);
-}
 
 /**
  * Reads the arguments of `verifyUrl` once, for any number of verifications.
@@ -46,9 +36,9 @@ export function urlVerifier(
   const { fetch = globalThis.fetch, at, ...others } = withInherited(given, ['fetch', 'at', ...OPTIONS.demanding]);
   if (typeof fetch !== 'function') throw usage(`fetch must be a function, but is ${kindOf(fetch)}`);
   const options = checkedOptions({ ...others, at: at ?? new Date(), expected: { ...expected, ...demands } });
-  const [address, hasFetch] = [String(url), given.fetch !== undefined];
+  const address = String(url);
   return async (get) => {
-    const ask = get === null || hasFetch ? getWith(fetch) : get;
+    const ask = get ?? getWith(fetch);
     const { verdict } = await judgeUrl(address, ask, { sources: publicServices(fetch), ...options }, at === undefined);
     return ifAccepted(verdict);
   };

@@ -1,16 +1,17 @@
 import type { Expected, Input, UrlOptions } from '../verdict/options.js';
 import type { EvidenceVerdict } from '../verdict/verdict.js';
-import { verifyUrlWith } from './url-request.js';
+import { urlVerifier } from './url-request.js';
 
 /**
- * Sends a new challenge to an application's `/attestation`, and returns only if its evidence is accepted.
+ * Sends a new challenge to an application's `/attestation`, and returns only if its evidence is accepted. This is the
+ * function for browsers, which do not show the server's certificate.
  * @param expect the owner's `expect.json`, or expected values. They must name the compose file or the OS image
  * @throws as `verifyEvidence`, and VerifyInputError UNAVAILABLE when the server gives no evidence
  */
-export function verifyUrl(
+export async function verifyUrl(
   url: string | URL,
   expect: Expected | Input,
   options: UrlOptions = {},
 ): Promise<EvidenceVerdict> {
-  return verifyUrlWith(null, url, expect, options);
+  return urlVerifier(url, expect, options)(null);
 }

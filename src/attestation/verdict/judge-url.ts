@@ -28,7 +28,7 @@ export interface UrlResponse {
   readonly certificate: Uint8Array | null;
 }
 
-/** Port: one request, within `ANSWER_MS` and `maxBytes`, that follows no redirect and resumes no TLS session. */
+/** Port: one request, within `ANSWER_MS` and `maxBytes`, that follows no redirect and resumes no TLS session. It should keep its connection for the next one. */
 export type Get = (url: URL, maxBytes: number) => Promise<UrlResponse>;
 
 /**
@@ -222,7 +222,7 @@ export function getWith(fetch: Fetch): Get {
 }
 
 const COMPARE_INSTEAD =
-  'Use dstack-node/verify outside a browser and without the option fetch: it compares the certificate with the evidence';
+  'In Node, and without the option fetch, this library compares the certificate with the evidence instead';
 /** Node's documentation lists them as "X509 certificate error codes". */
 const CERTIFICATE_CODES = /CERT|UNABLE_TO_(VERIFY_LEAF|GET_ISSUER)|INVALID_(CA|PURPOSE)/;
 

@@ -18,7 +18,7 @@ export type Input = Uint8Array | ArrayBuffer | string | object;
 
 /** Options of `verifyUrl`. */
 export interface UrlOptions extends Partial<Omit<JudgeOptions, 'expected' | 'gpus' | 'serverCertificate'>> {
-  /** Makes all requests; then the server's certificate is not seen. Without `sources`, it asks the public services. */
+  /** Makes all requests. It hides the server's TLS key, so in Node it needs `forwarded` in `accept`. For collateral alone, use `sources`. */
   readonly fetch?: Fetch;
 }
 

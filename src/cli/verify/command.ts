@@ -10,6 +10,7 @@ import { type DetailedVerdict, judgeAnswer } from '../../attestation/verdict/jud
 import { ANSWER_MS, type Get, isUrl, judgeUrl, NO_GPUS, refusalOf } from '../../attestation/verdict/judge-url.js';
 import type { Expected } from '../../attestation/verdict/options.js';
 import type { AnswerOptions } from '../../attestation/verdict/request.js';
+import { KeptConnection } from '../../http/client/kept-connection.js';
 import { isUndecided } from '../../attestation/verdict/summary.js';
 import type { AgentRequestOf } from '../../client/messages.js';
 import { MAX_EXPECT_BYTES, MAX_ROOT_BYTES } from '../../lib/encoding/file-sizes.js';
@@ -180,7 +181,7 @@ async function judge(file: string, options: AnswerOptions, io: CommandIo): Promi
       'USAGE',
       'a machine is asked over a challenge of its own, not over --report-data or --challenge',
     );
-  if (isUrl(file)) return judgeUrl(file, get, options);
+  if (isUrl(file)) return judgeServer(file, options);
   if (options.expected?.connection === true) throw new CommandError('USAGE', '--connection needs the URL of a server');
   if (isServer) return judgeSocket(file, options);
   const evidence = await readInput(file, io, MAX_INPUT_BYTES).catch((error: unknown) => {
@@ -198,7 +199,13 @@ async function judge(file: string, options: AnswerOptions, io: CommandIo): Promi
 
 const USE_HTTP =
   'it speaks no TLS. Write http:// in place of https://, which beyond this computer needs --accept forwarded';
-const get: Get = (url, maxAnswer) => callUrl(url, { timeoutMs: ANSWER_MS, maxAnswer, withoutTls: USE_HTTP });
+
+/** All requests take one connection, because behind a balancer another one might reach another instance. */
+function judgeServer(address: string, options: AnswerOptions): Promise<DetailedVerdict> {
+  const kept = new KeptConnection();
+  const get: Get = (url, maxAnswer) => callUrl(url, { timeoutMs: ANSWER_MS, maxAnswer, withoutTls: USE_HTTP, kept });
+  return judgeUrl(address, get, options).finally(() => kept.close());
+}
 
 /** A host with a dot or a port, and perhaps a path. */
 const ADDRESS = /^(localhost|\[[\da-f:]+\]|[\w-]+(\.[\w-]+)+|[\w-]+(?=:))(:\d+)?(\/|$)/i;

@@ -1,6 +1,6 @@
 import type { Socket } from 'node:net';
 import { BodyTooLarge } from './bounded-body.js';
-import { requestOver, type UnpooledRequest, type UnpooledResponse } from './unpooled.js';
+import { certificateOf, requestOver, type ResponseWithCertificate, type UnpooledRequest } from './unpooled.js';
 
 /** Milliseconds for which an idle connection is kept. Our listeners keep theirs longer. */
 const IDLE_MS = 10_000;
@@ -16,10 +16,10 @@ export class KeptConnection {
    * @param connect opens a connection, and judges its server in the same way for all requests
    * @throws as `connect` and `requestOver`
    */
-  async request(url: URL, request: UnpooledRequest, connect: () => Promise<Socket>): Promise<UnpooledResponse> {
-    const idle = this.#take();
+  async request(url: URL, request: UnpooledRequest, connect: () => Promise<Socket>): Promise<ResponseWithCertificate> {
+    const idle = this.take();
     try {
-      if (idle !== null && !idle.destroyed) return await this.#requestOver(idle, url, request);
+      if (idle !== null) return await this.#requestOver(idle, url, request);
     } catch (error) {
       // Any other failure may only mean that the server has closed the connection meanwhile.
       if (request.signal.aborted || error instanceof BodyTooLarge) throw error;
@@ -27,27 +27,38 @@ export class KeptConnection {
     return this.#requestOver(await connect(), url, request);
   }
 
-  async #requestOver(socket: Socket, url: URL, request: UnpooledRequest): Promise<UnpooledResponse> {
+  async #requestOver(socket: Socket, url: URL, request: UnpooledRequest): Promise<ResponseWithCertificate> {
     try {
-      const headers = { ...request.headers, Connection: 'keep-alive' };
-      const response = await requestOver(socket.ref(), url, { ...request, headers });
-      this.#close();
-      this.#idle = { socket: socket.unref(), timer: setTimeout(() => this.#close(), IDLE_MS).unref() };
-      return response;
+      const [headers, certificate] = [{ ...request.headers, Connection: 'keep-alive' }, certificateOf(socket)];
+      const response = await requestOver(socket, url, { ...request, headers });
+      this.close();
+      if (response.staysOpen)
+        this.#idle = { socket: socket.unref(), timer: setTimeout(() => this.close(), IDLE_MS).unref() };
+      else socket.destroy();
+      return { ...response, certificate };
     } catch (error) {
       socket.destroy();
       throw error;
     }
   }
 
-  #take(): Socket | null {
-    const idle = this.#idle;
+  /** The idle connection, which is then the caller's; null if none can carry another request. */
+  take(): Socket | null {
+    if (this.#idle === null) return null;
+    const { socket, timer } = this.#idle;
     this.#idle = null;
-    clearTimeout(idle?.timer);
-    return idle?.socket ?? null;
+    clearTimeout(timer);
+    if (isReady(socket)) return socket.ref();
+    socket.destroy();
+    return null;
   }
 
-  #close(): void {
-    this.#take()?.destroy();
+  close(): void {
+    this.take()?.destroy();
   }
+}
+
+/** True for an open connection without unread bytes, which would be taken for the next response. */
+export function isReady(socket: Socket): boolean {
+  return socket.readyState === 'open' && socket.readableLength === 0;
 }

@@ -31,9 +31,11 @@ export interface UnpooledResponse {
   readonly contentType?: string;
   /** The header `dstack-replica`, if the server sent it. */
   readonly replica?: string;
+  /** Set if the request asked to keep the connection, and the server has agreed. */
+  readonly staysOpen?: true;
 }
 
-type ResponseWithCertificate = UnpooledResponse & { readonly certificate: Uint8Array | null };
+export type ResponseWithCertificate = UnpooledResponse & { readonly certificate: Uint8Array | null };
 
 /**
  * One request on the given connection, which the caller closes.
@@ -87,6 +89,7 @@ function exchange(
             ...(date === '' ? {} : { date }),
             ...(contentType !== undefined && { contentType }),
             ...(typeof replica === 'string' && { replica }),
+            ...(request.shouldKeepAlive && { staysOpen: true }),
             body: bytes,
           }),
         reject,
@@ -97,19 +100,9 @@ function exchange(
 }
 
 /**
- * One request on a new connection. The server's certificate (DER; null without TLS) is returned, not verified.
+ * A new connection, which resumes no TLS session. The caller judges the server's certificate.
  * @param socketPath a unix socket to use in place of the URL's host
- * @throws as `requestOver`
  */
-export async function requestUnverified(
-  url: URL,
-  request: UnpooledRequest,
-  socketPath: string | null = null,
-): Promise<ResponseWithCertificate> {
-  return lastRequestOver(await connectUnverified(url, request.signal, socketPath), url, request);
-}
-
-/** A new connection, which resumes no TLS session. The caller judges the server's certificate. */
 export function connectUnverified(url: URL, signal: AbortSignal, socketPath: string | null = null): Promise<Socket> {
   return connect(url, socketPath, signal);
 }
@@ -120,12 +113,17 @@ export async function lastRequestOver(
   url: URL,
   request: UnpooledRequest,
 ): Promise<ResponseWithCertificate> {
-  const certificate = socket instanceof TLSSocket ? Uint8Array.from(socket.getPeerCertificate().raw ?? []) : null;
+  const certificate = certificateOf(socket);
   try {
     return { ...(await requestOver(socket, url, request)), certificate };
   } finally {
     socket.destroy();
   }
+}
+
+/** The server's certificate, DER; null without TLS. */
+export function certificateOf(socket: Socket): Uint8Array | null {
+  return socket instanceof TLSSocket ? Uint8Array.from(socket.getPeerCertificate().raw ?? []) : null;
 }
 
 /** The CAs and the name check that authenticate a server. */

@@ -3,6 +3,7 @@ import { readFileSync } from 'node:fs';
 import { runInNewContext } from 'node:vm';
 import { expect, it } from 'vitest';
 import { publicServices, recordedSources, verifyUrl as withFetch } from '../../../src/attestation/index.js';
+import { callUrl } from '../../../src/cli/call-url.js';
 import { sparePort } from '../../../src/cli/dev/free-port.js';
 import { verifyUrl } from '../../../src/verifier/library.js';
 import { collateralWith, libraryOptions, startMachine, type VerifiableMachine } from '../../support/cli/machines.js';
@@ -45,7 +46,9 @@ it('names the reason why it got no answer in its own message', async () => {
     verify(url, expectFileOf(machine), { ...optionsOf(machine), ...options });
   await expect(ask(withFetch, machine.url)).rejects.toMatchObject({
     code: 'UNAVAILABLE',
-    message: expect.stringMatching(/has a certificate that fetch does not trust \(.*certificate.*\)\. Use dstack-node/),
+    message: expect.stringMatching(
+      /has a certificate that fetch does not trust \(.*certificate.*\)\. In Node, and without/,
+    ),
   });
   const closed = `https://127.0.0.1:${await sparePort()}`;
   for (const verify of [verifyUrl, withFetch])
@@ -55,6 +58,23 @@ it('names the reason why it got no answer in its own message', async () => {
   const ofAnotherRealm = () =>
     Promise.reject(runInNewContext("new Error('fetch failed', { cause: new Error('why') })"));
   await expect(ask(withFetch, closed, { fetch: ofAnotherRealm })).rejects.toThrow('gives no answer: fetch failed: why');
+});
+
+it('in Node, takes the option fetch for a TLS server only with forwarded', async () => {
+  const machine = await startMachine('tdx');
+  const asked: string[] = [];
+  const relay = async (url: string) => {
+    asked.push(url);
+    return new Response(Buffer.from((await callUrl(new URL(url), { timeoutMs: 10_000, maxAnswer: 1 << 20 })).body));
+  };
+  const ask = (accept: string[]) =>
+    verifyUrl(machine.url, expectFileOf(machine), { ...libraryOptions(machine), fetch: relay, accept });
+  await expect(ask(['simulated'])).rejects.toMatchObject({
+    code: 'CONNECTION_NOT_ATTESTED',
+    message: expect.stringContaining('sources: publicServices(fetch)'),
+  });
+  expect(asked).toEqual([]);
+  expect((await ask(['simulated', 'forwarded'])).summary).toMatch(/connection not checked$/);
 });
 
 it('throws for outdated firmware, unless its status is named', async () => {

@@ -5,7 +5,7 @@ import { expect, it, onTestFinished } from 'vitest';
 import { recordingJson } from '../../../src/attestation/recording.js';
 import { checkKms } from '../../../src/cli/kms/check/command.js';
 import { vendorAnswers } from '../../../src/simulator/vendor-answers.js';
-import { requestUnverified } from '../../../src/http/client/unpooled.js';
+import { connectUnverified, lastRequestOver } from '../../../src/http/client/unpooled.js';
 import { CLOSED, listening, vendors } from '../../support/cli/doctor.js';
 import { configOf, createWorkspace, NOW, SEED } from '../../support/development-kms.js';
 import { portOf } from '../../support/recorded-kms.js';
@@ -75,7 +75,8 @@ it.each<[string, (write: (name: string, text: string) => string) => object, RegE
   expect(await check(more)).toMatch(expected);
   const url = new URL(`https://127.0.0.1:${portOf(await start(more))}/ready`);
   const request = { body: null, headers: {}, maxBytes: 65_536, signal: AbortSignal.timeout(30_000) };
-  const ready = async (): Promise<string> => (await requestUnverified(url, request)).body.toString();
+  const ready = async (): Promise<string> =>
+    (await lastRequestOver(await connectUnverified(url, request.signal), url, request)).body.toString();
   await expect.poll(ready, { timeout: 30_000 }).not.toContain('not known yet');
   expect(JSON.parse(await ready())).toMatchObject({ ready: isReady });
 });

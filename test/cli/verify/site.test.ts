@@ -208,9 +208,12 @@ it('with GPUs, a second request gets the statement, which must be of the same ma
     [PROXY, OWN],
     [OWN, PROXY],
   ] as const) {
-    const changing = await serveTls(first, (_, asked) => (changing.use(second), from(site.url, asked)));
+    const changing = await serveTls(first, (_, asked) => (changing.use(second), from(site.url, asked)), 'close');
     expect(await judged(changing)).toEqual(['CONNECTION_NOT_ATTESTED', 'key-not-listed']);
   }
+  // As behind a balancer, where a second connection would reach another instance.
+  const balanced = await serveTls(OWN, (_, asked) => (balanced.use(RENEWED), from(site.url, asked)));
+  expect(await judged(balanced)).toEqual(['accepted', 'same-machine']);
 });
 
 it('the library and the service take a saved statement with the certificate of its connection', async () => {

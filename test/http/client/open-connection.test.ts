@@ -5,7 +5,7 @@ import { describe, expect, it, onTestFinished, vi } from 'vitest';
 import { HttpClient } from '../../../src/http/client/client.js';
 import { attemptEach } from '../../../src/http/client/overlapping-attempts.js';
 import { Progress } from '../../../src/http/client/progress.js';
-import { requestUnverified } from '../../../src/http/client/unpooled.js';
+import { connectUnverified, lastRequestOver } from '../../../src/http/client/unpooled.js';
 import { startFakeServer } from '../../support/http-fake.js';
 
 const LIMITS = { timeoutMs: 20_000, maxBytes: 1024 };
@@ -110,7 +110,12 @@ it("sends a User-Agent with every request, and the caller's if it has one", asyn
   const responses = [
     await client().request(server.url, LIMITS),
     await client().request(server.url, { ...LIMITS, headers: { 'User-Agent': 'own' } }),
-    await requestUnverified(new URL(server.url), { body: null, headers: {}, maxBytes: 1024, signal }),
+    await lastRequestOver(await connectUnverified(new URL(server.url), signal), new URL(server.url), {
+      body: null,
+      headers: {},
+      maxBytes: 1024,
+      signal,
+    }),
   ];
   expect(responses.map(({ body }) => String(body))).toEqual(['dstack-node', 'own', 'dstack-node']);
 });

@@ -63,6 +63,7 @@ export interface Site {
 export async function serveTls(
   identity: Pick<Identity, 'cert' | 'key'>,
   answer: (challenge: string, url: URL) => Reply | null | Promise<Reply | null>,
+  connection: 'keep-alive' | 'close' = 'keep-alive',
 ): Promise<Site> {
   const requests: Site['requests'] = [];
   const ticketKeys = randomBytes(48);
@@ -73,7 +74,7 @@ export async function serveTls(
     const reply = await answer(challenge, url);
     if (reply === null) return void socket.destroy();
     const [status, body] = Array.isArray(reply) ? reply : [200, JSON.stringify(reply)];
-    response.writeHead(status, { 'access-control-allow-origin': '*' }).end(body);
+    response.writeHead(status, { 'access-control-allow-origin': '*', connection }).end(body);
   }).listen(0, '127.0.0.1');
   onTestFinished(() => void server.close().closeAllConnections());
   await once(server, 'listening');

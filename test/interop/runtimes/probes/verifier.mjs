@@ -1,13 +1,13 @@
 // The checks that both entries of the verifier must pass.
 import { fails, same } from './check.mjs';
 
-export const expectedOf = ({ composeHash, osImage, kmsRoot }) => ({
+const expectedOf = ({ composeHash, osImage, kmsRoot }) => ({
   composeHash,
   osImageHash: osImage,
   kmsRoots: [kmsRoot],
 });
 
-export const optionsOf = ({ recordedSources, knownImages }, { collateral, images, tdxRoot }) => ({
+const optionsOf = ({ recordedSources, knownImages }, { collateral, images, tdxRoot }) => ({
   accept: ['simulated'],
   roots: [tdxRoot],
   sources: recordedSources(collateral),
@@ -28,4 +28,9 @@ export async function checkVerifier(library, given) {
   };
   checkChain('probe');
   await fails('a chain for another purpose', () => checkChain('other'), /^SIGNATURE_CHAIN_MISMATCH/);
+
+  // A page cannot see the server's certificate.
+  if ('document' in globalThis) return;
+  const { tlsKey } = await library.verifyUrl(given.agentUrl, expectedOf(given), optionsOf(library, given));
+  same('the TLS key', tlsKey.spki, given.agentSpki);
 }
