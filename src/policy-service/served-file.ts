@@ -90,8 +90,13 @@ export class ServedFile {
   async #decide(question: Question, entry: AppRules | string | undefined): Promise<object> {
     try {
       // A KMS refuses a member of `allowed` that it does not know, so the revision and later members stand beside it.
-      const { policyRevision: _revision, insecureKeysWithoutProof, ...allowed } = await this.#authorize(question);
-      return { allowed, insecureKeysWithoutProof };
+      const {
+        policyRevision: _revision,
+        insecureKeysWithoutProof,
+        leakedRootEpoch,
+        ...allowed
+      } = await this.#authorize(question);
+      return { allowed, insecureKeysWithoutProof, leakedRootEpoch };
     } catch (error) {
       if (error instanceof MalformedRules && typeof entry === 'string') return { malformed: malformedFields(entry) };
       if (!isDenial(error)) throw error;

@@ -39,6 +39,7 @@ const GENERAL: Values<GeneralRules> = {
   sevSnpTcbRequirements: [undefined, [], [MILAN]],
   rootEpochs: [ROOTS, undefined, ROOTS.slice(0, 1)],
   currentRootEpoch: [undefined, 1, 2],
+  leakedRootEpoch: [undefined, 0, 1],
   leakedComposeHashes: [undefined, [B], [A]],
 };
 const DEVICES = { devices: [[A], undefined, [B]], allowAnyDevice: [false, true, undefined] };

@@ -54,6 +54,8 @@ export interface Authorization {
   readonly appRootEpoch?: number | undefined;
   /** The application's keys up to this app epoch have leaked. */
   readonly leakedAppEpoch?: number | undefined;
+  /** Only about a KMS: the roots up to this one have leaked, although no later root may say so yet. */
+  readonly leakedRootEpoch?: number | undefined;
   /** The application gets keys and certificates on bound sessions only. */
   readonly requireSessionBinding?: boolean | undefined;
   /** Evidence that the application can order needs no proof. */

@@ -68,10 +68,11 @@ export class EnvEncryptKeys {
   /**
    * @throws ServiceError INVALID_ARGUMENT unless `appId` is 20 bytes of an application with its first keys, INTERNAL_ERROR
    *   when this KMS is no longer allowed, RESOURCE_EXHAUSTED when `sender` asks too often; PolicyError BACKEND_…;
-   *   AppraisalError KEYS_LEAKED if the application stays on a compromised root
+   *   AppraisalError KEYS_LEAKED if the application stays on a compromised root, or the policy marks its root as leaked
    */
   async get(appId: Uint8Array, sender: string, shownRoot?: number): Promise<EnvEncryptKey> {
-    const { rootEpoch, appEpoch } = await this.#epochs(appId, sender, shownRoot);
+    const { rootEpoch, appEpoch, isRootMarked } = await this.#epochs(appId, sender, shownRoot);
+    if (isRootMarked) throw noSealingKey(`root epoch ${rootEpoch}`);
     const { ofPeers, isUncompared } = await this.#dependencies.recordsOf(hex(appId));
     if (appEpoch > 0 || ofPeers.appEpoch > 0 || ofPeers.leak) throw invalidArgument(NO_LEGACY_KEY);
     const { deriver, k256 } = this.#dependencies.keyring.at(rootEpoch);
@@ -91,11 +92,11 @@ export class EnvEncryptKeys {
 
   /**
    * @param wantedEpoch missing for the current app epoch
-   * @throws as `get`, but for applications with any keys; ServiceError INVALID_ARGUMENT for a future app epoch;
+   * @throws as `get`, but for applications with any keys, and not for a marked root; ServiceError INVALID_ARGUMENT for a future app epoch;
    *   AppraisalError KEYS_LEAKED for an earlier one that is compromised
    */
   async getSealed(appId: Uint8Array, sender: string, shownRoot?: number, wantedEpoch?: number): Promise<SealedEnvKey> {
-    const { rootEpoch, appEpoch: current } = await this.#epochs(appId, sender, shownRoot);
+    const { rootEpoch, appEpoch: current, isRootMarked } = await this.#epochs(appId, sender, shownRoot);
     const appEpoch = wantedEpoch ?? current;
     if (appEpoch > current) throw invalidArgument(`app epoch ${appEpoch} is beyond the current app epoch ${current}`);
     const { keyring, recordsOf } = this.#dependencies;
@@ -117,11 +118,15 @@ export class EnvEncryptKeys {
       appEpoch,
       ...(own.leak && { leakNotice: writeLeakNotice(own.leak, keyring.current, signature) }),
       ...(current < ofPeers.appEpoch && { superseded: true }),
-      ...this.#warnings(rootEpoch, isUncompared, hasAppLeaked),
+      ...this.#warnings(rootEpoch, isUncompared, hasAppLeaked || isRootMarked),
     };
   }
 
-  async #epochs(appId: Uint8Array, sender: string, shownRoot = Infinity): Promise<KeyEpochs> {
+  async #epochs(
+    appId: Uint8Array,
+    sender: string,
+    shownRoot = Infinity,
+  ): Promise<KeyEpochs & { readonly isRootMarked: boolean }> {
     const { self, authorizer, keyring } = this.#dependencies;
     await self.checkRecent();
     if (appId.length !== 20) throw invalidArgument('app_id must be 20 bytes');
@@ -131,7 +136,7 @@ export class EnvEncryptKeys {
     ]).catch(explainOutage(NO_EPOCH));
     const rootEpoch = applicationRoot(keyring.currentEpoch, shownRoot, stay);
     if (rootEpoch < keyring.firstSafeEpoch(keyring.currentEpoch)) throw noSealingKey(`root epoch ${rootEpoch}`);
-    return { rootEpoch, appEpoch };
+    return { rootEpoch, appEpoch, isRootMarked: rootEpoch <= ((await self.leakedRootEpoch()) ?? -1) };
   }
 
   /**
@@ -141,9 +146,9 @@ export class EnvEncryptKeys {
   #warnings(
     rootEpoch: number,
     isUncompared: boolean,
-    hasAppLeaked = false,
+    isKnownLeaked = false,
   ): Pick<EnvEncryptKey, 'leaked' | 'uncompared'> {
-    const hasLeaked = hasAppLeaked || rootEpoch < this.#dependencies.keyring.firstSafeEpoch();
+    const hasLeaked = isKnownLeaked || rootEpoch < this.#dependencies.keyring.firstSafeEpoch();
     return { ...(hasLeaked && { leaked: true }), ...(isUncompared && { uncompared: true }) };
   }
 }

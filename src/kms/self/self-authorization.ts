@@ -1,4 +1,3 @@
-import type { BootInfo } from '../../attestation/evidence/boot-info.js';
 import { Recent } from '../../lib/async/recent.js';
 import { ServiceError } from '../../lib/errors/service-error.js';
 import type { AppAuthorizer, KmsOperation } from '../authorization/app-authorizer.js';
@@ -29,6 +28,8 @@ export interface SelfAuthorization {
    * @throws AppraisalError RELEASE_GATE_CLOSED, too
    */
   checkGate(): Promise<void>;
+  /** As in `Authorization`, from the answer that `checkRecent` uses. @throws as `check` */
+  leakedRootEpoch(): Promise<number | undefined>;
 }
 
 /** Checks nothing. */
@@ -37,6 +38,7 @@ export const NO_SELF_AUTHORIZATION: SelfAuthorization = {
   checkHandover: async () => undefined,
   checkRecent: async () => undefined,
   checkGate: async () => undefined,
+  leakedRootEpoch: async () => undefined,
 };
 
 /**
@@ -68,13 +70,12 @@ export function createSelfAuthorization({
   forAnybody = authorizer,
   ...gates
 }: SelfAuthorizationOptions): SelfAuthorization {
-  const authorized = async (policy: AppAuthorizer, operation: KmsOperation = 'kms_serve'): Promise<BootInfo> => {
+  const authorized = async (policy: AppAuthorizer, operation: KmsOperation = 'kms_serve') => {
     const info = await verdict.bootInfo(policy).catch((cause: unknown) => {
       throw failed('Failed to load cached self boot info', cause);
     });
     try {
-      await policy.authorizeKms(info, operation);
-      return info;
+      return { info, decision: await policy.authorizeKms(info, operation) };
     } catch (cause) {
       throw failed(isDenial(cause) ? 'KMS is not allowed' : 'Failed to call self KMS auth check', cause);
     }
@@ -84,7 +85,8 @@ export function createSelfAuthorization({
     check: async (operation) => void (await authorized(authorizer, operation)),
     checkHandover: async () => void (await authorized(authorizer, 'kms_export_keys')),
     checkRecent: async () => void (await recent.get()),
-    checkGate: async () => assertGateOpen((await recent.get()).teeVariant, gates),
+    checkGate: async () => assertGateOpen((await recent.get()).info.teeVariant, gates),
+    leakedRootEpoch: async () => (await recent.get()).decision.leakedRootEpoch,
   };
 }
 

@@ -81,3 +81,18 @@ it.each(['KMS', 'ReadOnly'])('%s serves each epoch on every protocol, but no com
   expect(await inJson({ app_epoch: 0 })).toMatchObject({ code: 'UNAUTHORIZED' });
   expect(await inJson({ app_epoch: 1 })).toMatchObject({ app_epoch: 1 });
 });
+
+it('gives no key to seal to once the policy marks the root as leaked, and still hands that root over', async () => {
+  const kms = await Replica.bootstrap([APP]);
+  const client = new TlsClient(kms.port);
+  onTestFinished(() => client.close());
+  const ask = async (method: string, app = id) => (await client.call(method, app)).json();
+  expect(await ask('GetSealedEnvPubKey')).not.toHaveProperty('leaked');
+
+  kms.policy = JSON.stringify({ ...JSON.parse(kms.policy), leakedRootEpoch: 0 });
+  for (const app of [id, { app_id: 'ab'.repeat(20) }]) {
+    await expect.poll(() => ask('GetSealedEnvPubKey', app), { timeout: 10_000 }).toMatchObject({ leaked: true });
+    expect(await ask('GetAppEnvEncryptPubKey', app)).toMatchObject({ error: expect.stringContaining('has leaked') });
+  }
+  expect((await (await kms.join()).epochs()).epochs[0]?.k256_pubkey).toBe((await kms.epochs()).epochs[0]?.k256_pubkey);
+});

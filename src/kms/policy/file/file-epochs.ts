@@ -52,12 +52,14 @@ export function epochsOf(
   apps: PolicyParts['apps'],
   entry: AppRules | undefined,
   wanted: WantedEpochs,
-): Pick<Authorization, 'epochs' | 'appRootEpoch' | 'leakedAppEpoch'> {
+): Pick<Authorization, 'epochs' | 'appRootEpoch' | 'leakedAppEpoch' | 'leakedRootEpoch'> {
+  const { leakedRootEpoch } = general;
+  const ofLeak = entry === undefined && leakedRootEpoch !== undefined ? { leakedRootEpoch } : {};
   const roots = registeredRoots(general);
   const appEpoch = entry?.currentAppEpoch ?? 0;
   if (roots === undefined) {
     if (appEpoch > 0) throw new PolicyError('NOT_REGISTERED', 'Root epoch not registered');
-    return {};
+    return ofLeak;
   }
   // A KMS may take a pending root. Applications are held to the current one at admission.
   if (entry === undefined && (wanted.rootEpoch ?? 0) > roots.latestRootEpoch)
@@ -66,5 +68,6 @@ export function epochsOf(
     epochs: { ...roots, ...oldestStay(apps), appEpoch },
     appRootEpoch: entry?.rootEpoch,
     leakedAppEpoch: entry?.leak?.appEpoch,
+    ...ofLeak,
   };
 }

@@ -143,6 +143,8 @@ const general = z
       .max(1024)
       .default([]),
     currentRootEpoch: epoch,
+    /** The roots up to this one have leaked, so nobody may seal a secret to them. */
+    leakedRootEpoch: epochNumber.optional(),
     /** Versions that had keys of a leaked root. They get nothing again, in any application. */
     leakedComposeHashes: z.array(hexValue(32, 32).transform(bytesToHex)).max(65_536).default([]),
   })

@@ -77,6 +77,7 @@ const decision = z.union([
       ...extensions,
     }),
     insecureKeysWithoutProof: z.boolean().optional(),
+    leakedRootEpoch: epoch.optional(),
   }),
 ]);
 const platformsResponse = z.object({ namesPlatforms: z.boolean().optional() });

@@ -32,6 +32,7 @@ it('differs for every field', () => {
     sevSnpTcbRequirements: [],
     rootEpochs: ROOTS.toReversed(),
     currentRootEpoch: 1,
+    leakedRootEpoch: 0,
     leakedComposeHashes: [A],
   };
   const app: Record<keyof AppRules | 'typo', unknown> = {
