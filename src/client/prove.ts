@@ -18,18 +18,23 @@ export function proveWith(proofKey: () => Promise<ProofKey | null> | ProofKey | 
   };
 }
 
+/** Only such a certificate may get keys. A server's key is exposed to its visitors. */
+export function isForCallsToKms({ embedQuote, clientAuth, serverAuth }: WantedCertificate): boolean {
+  return embedQuote && clientAuth && !serverAuth;
+}
+
 /**
- * The proof for the certificate of a random key, if that certificate is for calls to the KMS. A server's key is exposed
- * to its visitors, so it gets none.
+ * The proof for the certificate of a random key, if that certificate is for calls to the KMS.
  * @param now Unix seconds
  */
 export async function proofForCertificate(
   { spki }: P256Key,
-  { embedQuote, clientAuth, serverAuth, notAfter }: WantedCertificate,
+  wanted: WantedCertificate,
   prove: Prove,
   now: number,
 ): Promise<Uint8Array | null> {
-  if (!embedQuote || !clientAuth || serverAuth) return null;
+  if (!isForCallsToKms(wanted)) return null;
+  const { notAfter } = wanted;
   const latest = BigInt(defaultValidity(now).notAfter);
   return prove(certificateReportData(spki), notAfter !== null && notAfter < latest ? notAfter : latest);
 }

@@ -4,12 +4,10 @@ import { invalidArgument } from '../lib/errors/service-error.js';
 import { bindGpus, boottimeGpuEvidence, check32Bytes } from './gpu-evidence.js';
 import type { Quoter } from './quote.js';
 import { passedOn } from './requester.js';
-import { statementOf } from './statement.js';
+import { type StatementFields, statementOf } from './statement.js';
 
 /** Wishes of a caller; empty byte arrays stand for none. */
-export interface MachineQuestion {
-  readonly reportData: Uint8Array;
-  readonly challenge?: Uint8Array | undefined;
+export interface MachineQuestion extends StatementFields {
   readonly includeBoottimeGpuEvidence: boolean;
   /** 32 bytes of a verifier who wants the GPUs attested too. */
   readonly gpuChallenge: Uint8Array;
@@ -54,10 +52,17 @@ export async function attestMachine(
 }
 
 /** @throws ServiceError INVALID_ARGUMENT */
-function checkQuestion({ reportData, challenge, gpuChallenge, sessionKeySha256 }: MachineQuestion): void {
+function checkQuestion({
+  reportData,
+  challenge,
+  siteStatement,
+  gpuChallenge,
+  sessionKeySha256,
+}: MachineQuestion): void {
   if (gpuChallenge.length > 0) {
     check32Bytes('gpu_challenge', gpuChallenge);
     if (challenge?.length) throw invalidArgument('give challenge or gpu_challenge, not both');
+    if (siteStatement?.length) throw invalidArgument('give site_statement or gpu_challenge, not both');
     if (reportData.length > 0)
       throw invalidArgument('report_data must be empty with gpu_challenge, which determines the report data');
   } else if (sessionKeySha256.length > 0) throw invalidArgument('session_key_sha256 needs gpu_challenge');

@@ -1,9 +1,12 @@
+import { timingSafeEqual } from 'node:crypto';
 import type { EvidenceOptions, EvidenceSource } from '../attestation/evidence/evidence-source.js';
 import { isTokenReportData } from '../lib/crypto/jwt-svid.js';
+import { makeProofForAgent, PROOF_KEY_NAME } from '../lib/crypto/key-proof.js';
 import { invalidArgument } from '../lib/errors/service-error.js';
 import type { WantedCertificate } from '../client/cert-signer.js';
+import { isForCallsToKms } from '../client/prove.js';
 import type { Quoter } from './quote.js';
-import type { Statement } from './statement.js';
+import { reportDataOf, type Statement } from './statement.js';
 import type { TlsKeys } from './tls-key.js';
 
 /** The makers of evidence and certificates for applications. */
@@ -42,15 +45,6 @@ export function limitedTo(
     if (!hasTokens && isTokenReportData(data))
       throw invalidArgument(`${field}: evidence over these bytes can get a token, which this socket does not give`);
   };
-  const checked =
-    <T>(method: string, make: (statement: Statement, options?: EvidenceOptions) => Promise<T>): typeof make =>
-    async (statement, options) => {
-      if ('challenge' in statement) return make(statement, options);
-      if (!unrestricted.has(method))
-        throw invalidArgument('challenge is missing: this socket attests nothing else, and no GPUs');
-      check('report_data', statement);
-      return make(statement, options);
-    };
   const { nsmDocument } = evidence;
   return {
     evidence: {
@@ -63,37 +57,94 @@ export function limitedTo(
               return nsmDocument(request, options);
             },
     },
-    quoter: {
-      getQuote: checked('GetQuote', quoter.getQuote),
-      getTdxQuote: checked('GetQuote', quoter.getTdxQuote),
-      attest: checked('Attest', quoter.attest),
-      attestV1: checked('Attest', quoter.attestV1),
-    },
-    tlsKeys: hasKeys ? tlsKeys : withoutEvidence(tlsKeys),
+    quoter: checkedQuoter(quoter, (statement, method) => {
+      if ('challenge' in statement) return;
+      if (!unrestricted.has(method))
+        throw invalidArgument('challenge is missing: this socket attests nothing else, and no GPUs');
+      check('report_data', reportDataOf(statement));
+    }),
+    tlsKeys: checkedTlsKeys(tlsKeys, ({ embedQuote }) => {
+      if (embedQuote && !hasKeys) throw invalidArgument(`usage_ra_tls: a certificate with evidence ${GETS_KEYS}`);
+    }),
   };
 }
 
-function withoutEvidence(tlsKeys: TlsKeys): TlsKeys {
+/**
+ * The same for every socket on SEV-SNP. A KMS cannot tell there whether a boot or an application has ordered evidence, and so
+ * demands no proof (spec/key-release.md section 5.4). This agent therefore makes only evidence that gets nothing from a KMS,
+ * or that would have a proof on another platform.
+ */
+export function limitedOnSevSnp({ evidence, quoter, tlsKeys }: EvidenceMakers, proofKey: Uint8Array): EvidenceMakers {
+  return {
+    evidence,
+    quoter: {
+      ...checkedQuoter(quoter, (statement) => {
+        if ('challenge' in statement || 'site' in statement) return;
+        const reportData = reportDataOf(statement);
+        if ('proof' in statement) checkProof(statement.proof, makeProofForAgent(proofKey, reportData));
+        else if (!isFree(reportData))
+          throw invalidArgument(
+            `report_data: on SEV-SNP only the first ${FREE_BYTES} bytes may differ from zero, because evidence over more can get the keys of the application. Send a SHA-256, or a verifier's bytes as challenge`,
+          );
+      }),
+      // It makes no evidence here, and its refusal names the call to use.
+      getTdxQuote: quoter.getTdxQuote,
+    },
+    tlsKeys: checkedTlsKeys(tlsKeys, (wanted, isRandom) => {
+      if (wanted.embedQuote && !(isRandom && isForCallsToKms(wanted)))
+        throw invalidArgument(
+          "usage_ra_tls: on SEV-SNP the key of a certificate with evidence can get the keys of the application, so it must be a random key with usage_client_auth and without usage_server_auth. Leave usage_ra_tls out for a server, and name the certificate in the SDK's attestation endpoint",
+        );
+    }),
+  };
+}
+
+function checkedQuoter(quoter: Quoter, check: (statement: Statement, method: 'GetQuote' | 'Attest') => void): Quoter {
+  const checked =
+    <T>(
+      method: 'GetQuote' | 'Attest',
+      make: (statement: Statement, options?: EvidenceOptions) => Promise<T>,
+    ): typeof make =>
+    async (statement, options) => {
+      check(statement, method);
+      return make(statement, options);
+    };
+  return {
+    getQuote: checked('GetQuote', quoter.getQuote),
+    getTdxQuote: checked('GetQuote', quoter.getTdxQuote),
+    attest: checked('Attest', quoter.attest),
+    attestV1: checked('Attest', quoter.attestV1),
+  };
+}
+
+function checkedTlsKeys(tlsKeys: TlsKeys, check: (wanted: WantedCertificate, isRandom: boolean) => void): TlsKeys {
   return {
     async fresh(wanted, options) {
-      checkPlain(wanted);
+      check(wanted, true);
       return tlsKeys.fresh(wanted, options);
     },
     async derived(path, wanted, options) {
-      checkPlain(wanted);
+      check(wanted, false);
       return tlsKeys.derived(path, wanted, options);
     },
   };
 }
 
 /** @throws ServiceError INVALID_ARGUMENT */
-function checkPlain({ embedQuote }: WantedCertificate): void {
-  if (embedQuote) throw invalidArgument(`usage_ra_tls: a certificate with evidence ${GETS_KEYS}`);
+function checkProof(given: Uint8Array, right: Uint8Array): void {
+  if (given.length !== right.length || !timingSafeEqual(given, right))
+    throw invalidArgument(
+      `proof is not the HMAC-SHA-256 of the 64 bytes of report data under the key ${PROOF_KEY_NAME}`,
+    );
+}
+
+function isFree(data: Uint8Array): boolean {
+  return data.subarray(FREE_BYTES).every((byte) => byte === 0);
 }
 
 /** @throws ServiceError INVALID_ARGUMENT */
 function checkFree(field: string, data: Uint8Array): void {
-  if (data.subarray(FREE_BYTES).every((byte) => byte === 0)) return;
+  if (isFree(data)) return;
   throw invalidArgument(
     `${field}: only the first ${FREE_BYTES} bytes may differ from zero; evidence over more ${GETS_KEYS}`,
   );

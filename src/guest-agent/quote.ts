@@ -4,9 +4,8 @@ import type { EvidenceOptions, EvidenceSource } from '../attestation/evidence/ev
 import { rtmrsOf } from '../attestation/tdx/quote.js';
 import { encodeAttestation } from '../attestation/wire/decode.js';
 import { stripForQuoteAnswer } from '../attestation/wire/strip.js';
-import { challengeReportData, paddedReportData } from '../lib/crypto/report-data.js';
 import { passedOn } from './requester.js';
-import type { Statement } from './statement.js';
+import { reportDataOf, type Statement } from './statement.js';
 import { unsupportedPlatform } from './unsupported-platform.js';
 
 const NONE = new Uint8Array();
@@ -51,8 +50,6 @@ export interface QuoterOptions {
 }
 
 export function createQuoter({ evidence, vmConfig, simulatorForm }: QuoterOptions): Quoter {
-  const reportDataOf = (given: Statement): Uint8Array =>
-    'challenge' in given ? challengeReportData(given.challenge) : paddedReportData(given);
   const attested = (
     given: Statement,
     options?: EvidenceOptions,

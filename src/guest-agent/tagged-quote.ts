@@ -3,7 +3,7 @@ import { rawReportData, REPORT_DATA_TAG, taggedReportData } from '../lib/crypto/
 import { isReportDataHash } from '../lib/crypto/report-data-hash.js';
 import { invalidArgument } from '../lib/errors/service-error.js';
 import { hasTdx, type Quoter } from './quote.js';
-import { MAX_CHALLENGE_BYTES } from './statement.js';
+import { MAX_CHALLENGE_BYTES, SITE_STATEMENT_BYTES } from './statement.js';
 import { unsupportedPlatform } from './unsupported-platform.js';
 
 /** Content and hashing for a Tappd quote (notes/guest-agent.md section 7). */
@@ -31,9 +31,6 @@ export interface TaggedQuoter {
    */
   quote(request: TaggedQuoteRequest, options?: EvidenceOptions): Promise<TaggedQuoteAnswer>;
 }
-
-/** The digest of a site's keys, and the root of its challenges. */
-const SITE_STATEMENT_BYTES = 64;
 
 export function createTaggedQuoter(quoter: Quoter, evidence: Pick<EvidenceSource, 'variant'>): TaggedQuoter {
   return {

@@ -9,6 +9,7 @@ import { bytes } from '../support/agent-fixture.js';
 import { cleanups } from '../support/cleanups.js';
 import { libraryOptions, startMachine, verify } from '../support/cli/machines.js';
 import { startFakeServer } from '../support/http-fake.js';
+import { RunningApplication } from '../support/kms/running-application.js';
 import { agentDirectory, startAgent } from '../support/running-agent.js';
 import {
   ENDPOINT_SDKS,
@@ -44,6 +45,18 @@ async function limitedSocket(group: string): Promise<string> {
 }
 
 describe.each(ENDPOINT_SDKS)('the attestation endpoint for %s', { timeout: 180_000 }, (sdk) => {
+  it.for(['v0', 'v1'] as const)(
+    'works on SEV-SNP with keys of a KMS and the client %s',
+    async (generation, context) => {
+      const running = await RunningApplication.start('sev-snp');
+      const { ask } = await startEndpoint(context, sdk, running.files.dstackSock, { generation });
+      const challenge = newSiteChallenge();
+      const reply = await ask(`?challenge=${challenge}`);
+      expect(reportDataOf(reply)).toBe(statementIn(reply, challenge));
+      for (const query of ['', '?challenge=01']) expect((await ask(query)).status).toBe(200);
+    },
+  );
+
   it.for(['v0', 'v1'] as const)('answers each kind of challenge with the client %s', async (generation, context) => {
     const machine = await startMachine('tdx');
     const { ask } = await startEndpoint(context, sdk, machine.agent.directory.dstackSock, { generation });
@@ -101,7 +114,8 @@ describe.each(ENDPOINT_SDKS)('the attestation endpoint for %s', { timeout: 180_0
     await until(() => agent.calls.length === 1);
     const crowd = times(1000, visit);
     await heard('asked', 1001);
-    expect(agent.calls).toEqual([{ report_data: expect.stringMatching(/^\w{128}$/) }]);
+    const digits = expect.stringMatching(/^\w{128}$/);
+    expect(agent.calls).toEqual([{ report_data: digits, site_statement: digits }]);
     agent.release('always');
     expect([await first, ...new Set(await Promise.all(crowd))]).toEqual([1, 1000]);
     expect(agent.calls).toHaveLength(2);

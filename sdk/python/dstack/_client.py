@@ -62,7 +62,7 @@ class DstackClient(BlockingClient):
         :param subject: common name of the certificate
         :param alt_names: DNS names and IP addresses
         :param usage_ra_tls: puts the attestation of this instance, bound to the key, into the certificate.
-            That key can fetch all of the application's keys if it is only a client's, or on SEV-SNP.
+            That key can fetch all of the application's keys if it is only a client's.
         :param not_before: Unix seconds, as is ``not_after``
         :param with_app_info: puts application id and the like into the certificate
         """
@@ -103,16 +103,16 @@ class DstackClient(BlockingClient):
 
         On other platforms the quote is empty, and the call warns: use ``attest`` there.
 
-        Pass no caller's bytes, which get the caller a certificate, and on SEV-SNP the keys. Use
-        ``answer_challenge``.
+        Pass no caller's bytes, which can get the caller a certificate of the application. Use
+        ``answer_challenge``. On SEV-SNP, our agent takes at most 32 bytes.
         """
         return self._agent.run(calls.get_quote(report_data))
 
     def attest(self, report_data: str | bytes) -> AttestResponse:
         """Evidence over at most 64 bytes, padded with zeros, on any platform.
 
-        Pass no caller's bytes, which get the caller a certificate, and on SEV-SNP the keys. Use
-        ``answer_challenge``.
+        Pass no caller's bytes, which can get the caller a certificate of the application. Use
+        ``answer_challenge``. On SEV-SNP, our agent takes at most 32 bytes.
         """
         return self._agent.run(calls.attest(report_data))
 

@@ -56,8 +56,8 @@ class DstackClientV1(BlockingClient):
     def attest(self, report_data: str | bytes, *, include_boottime_gpu_evidence: bool = False) -> AttestResponseV1:
         """Evidence over at most 64 bytes, padded with zeros, on any platform.
 
-        Pass no caller's bytes, which get the caller a certificate, and on SEV-SNP the keys. Use
-        ``answer_challenge``.
+        Pass no caller's bytes, which can get the caller a certificate of the application. Use
+        ``answer_challenge``. On SEV-SNP, our agent takes at most 32 bytes.
         """
         return self._agent.run(calls_v1.attest(report_data, include_boottime_gpu_evidence))
 

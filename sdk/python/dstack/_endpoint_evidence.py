@@ -81,24 +81,26 @@ class EndpointEvidence:
 
     def _answer_batch(self, callers: dict[Future[Body], bytes]) -> None:
         statement = SiteStatement(self._keys.read(self._warn), list(callers.values()))
-        evidence = None if self._is_refused() else self._attest_statement(statement.report_data)
+        evidence = None if self._is_refused() else self._attest_statement(statement)
         for index, (caller, challenge) in enumerate(callers.items()):
             if evidence is None:
                 self._answer_without_statement(caller, challenge)
             else:
                 succeed(caller, (evidence, b'"site":%s}\n' % _json(statement.site_of(index))))
 
-    def _attest_statement(self, report_data: str) -> bytes | None:
+    def _attest_statement(self, statement: SiteStatement) -> bytes | None:
         """None on a socket without ``GetKey``, which attests no 64 bytes of its caller's choice."""
+        # On SEV-SNP our agent must hash the statement itself, and upstream's agent reads only the hash.
+        message = {"site_statement": statement.content.hex(), "report_data": statement.report_data}
         try:
-            answer = self._agent.run(ask(self._path, {"report_data": report_data}))
+            answer = self._agent.run(ask(self._path, message))
         except DstackError as error:
             if error.code != "INVALID_ARGUMENT":
                 raise
             self._refused_at = time.monotonic()
             return None
         evidence = answer.hex("attestation")
-        if not holds(evidence, report_data):
+        if not holds(evidence, statement.report_data):
             answer.invalid("attestation", "evidence over the statement")
         return _opening(evidence)
 

@@ -23,7 +23,8 @@ class SiteStatement:
         while len(level) > 1:
             self._levels.append([node.hex() for node in level])
             level = [_parent(level[at : at + 2]) for at in range(0, len(level), 2)]
-        self.report_data = hashlib.sha512(b"dstack-site-v1:" + _sha256(b"".join(keys)) + level[0]).hexdigest()
+        self.content = _sha256(b"".join(keys)) + level[0]
+        self.report_data = hashlib.sha512(b"dstack-site-v1:" + self.content).hexdigest()
 
     def site_of(self, index: int) -> dict[str, object]:
         """The member ``site`` of the response to that challenge."""

@@ -102,8 +102,8 @@ impl DstackClient {
     /// A quote of Intel TDX over at most 64 bytes, padded with zeros. On other platforms the quote is empty, and the
     /// call warns on standard error: use [`attest`](Self::attest) there.
     ///
-    /// Pass no caller's bytes, which get the caller a certificate, and on SEV-SNP the keys. Use
-    /// [`answer_challenge`](Self::answer_challenge).
+    /// Pass no caller's bytes, which can get the caller a certificate of the application. Use
+    /// [`answer_challenge`](Self::answer_challenge). On SEV-SNP, our agent takes at most 32 bytes.
     pub fn get_quote(&self, report_data: &[u8]) -> Result<Quote, Error> {
         let answer = self.agent.call("/GetQuote", &[("report_data", hex::encode(report_data).into())])?;
         results::quote(&answer, report_data)
@@ -111,8 +111,8 @@ impl DstackClient {
 
     /// Evidence over at most 64 bytes, padded with zeros, on any platform.
     ///
-    /// Pass no caller's bytes, which get the caller a certificate, and on SEV-SNP the keys. Use
-    /// [`answer_challenge`](Self::answer_challenge).
+    /// Pass no caller's bytes, which can get the caller a certificate of the application. Use
+    /// [`answer_challenge`](Self::answer_challenge). On SEV-SNP, our agent takes at most 32 bytes.
     pub fn attest(&self, report_data: &[u8]) -> Result<Attestation, Error> {
         let fields = [("report_data", hex::encode(report_data).into())];
         Attestation::read(&self.agent.call("/Attest", &fields)?, report_data)

@@ -91,8 +91,8 @@ impl DstackClientV1 {
 
     /// Evidence over at most 64 bytes, padded with zeros, on any platform.
     ///
-    /// Pass no caller's bytes, which get the caller a certificate, and on SEV-SNP the keys. Use
-    /// [`answer_challenge`](Self::answer_challenge).
+    /// Pass no caller's bytes, which can get the caller a certificate of the application. Use
+    /// [`answer_challenge`](Self::answer_challenge). On SEV-SNP, our agent takes at most 32 bytes.
     pub fn attest(&self, report_data: &[u8], include_boottime_gpu_evidence: bool) -> Result<Attestation, Error> {
         let fields = [
             ("report_data", hex::encode(report_data).into()),

@@ -109,11 +109,15 @@ impl EndpointEvidence {
     }
 
     /// `None` on a socket without `GetKey`, which attests no 64 bytes of its caller's choice.
-    fn attest_statement(&self, report_data: &[u8]) -> Result<Option<Arc<str>>, Error> {
+    fn attest_statement(&self, statement: &SiteStatement) -> Result<Option<Arc<str>>, Error> {
         if self.is_refused() {
             return Ok(None);
         }
-        let answer = match self.agent.call(self.path, &[("report_data", hex::encode(report_data).into())]) {
+        let SiteStatement { content, report_data, .. } = statement;
+        // On SEV-SNP our agent must hash the statement itself, and upstream's agent reads only the hash.
+        let fields =
+            [("site_statement", hex::encode(content).into()), ("report_data", hex::encode(report_data).into())];
+        let answer = match self.agent.call(self.path, &fields) {
             Err(error) if error.code() == "INVALID_ARGUMENT" => {
                 *locked(&self.refused_at) = Some(Instant::now());
                 return Ok(None);
@@ -185,7 +189,7 @@ impl AnswersBatch for EndpointEvidence {
     fn answer_batch(self: Arc<Self>, batch: Vec<(Vec<u8>, Caller)>) {
         let keys = locked(&self.keys).read(Instant::now(), &|problem| self.warn(problem, problem));
         let statement = SiteStatement::new(&keys, batch.iter().map(|(challenge, _)| challenge.as_slice()));
-        let evidence = self.attest_statement(&statement.report_data);
+        let evidence = self.attest_statement(&statement);
         for (index, (challenge, caller)) in batch.into_iter().enumerate() {
             let outcome: Outcome = match evidence.clone() {
                 Ok(Some(shared)) => Ok((shared, format!("\"site\":{}}}\n", statement.site_of(index)))),

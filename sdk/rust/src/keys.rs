@@ -116,7 +116,7 @@ pub struct TlsKeyOptions {
     /// DNS names and IP addresses.
     pub alt_names: Vec<String>,
     /// Puts the attestation of this instance, bound to the key, into the certificate. Default: false.
-    /// That key can fetch all of the application's keys if it is only a client's, or on SEV-SNP.
+    /// That key can fetch all of the application's keys if it is only a client's.
     pub usage_ra_tls: bool,
     /// Default: true.
     pub usage_server_auth: bool,

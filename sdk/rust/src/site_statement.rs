@@ -13,6 +13,8 @@ pub(crate) fn is_site_challenge(challenge: &[u8]) -> bool {
 }
 
 pub(crate) struct SiteStatement {
+    /// The digest of the keys, and the root of the challenges.
+    pub(crate) content: Vec<u8>,
     pub(crate) report_data: [u8; 64],
     keys: Vec<String>,
     size: usize,
@@ -31,9 +33,9 @@ impl SiteStatement {
             let parents = level.chunks(2).map(parent).collect();
             levels.push(std::mem::replace(&mut level, parents));
         }
-        let hash = Sha512::new_with_prefix("dstack-site-v1:").chain_update(Sha256::digest(keys.concat()));
-        let report_data = hash.chain_update(level.concat()).finalize().into();
-        Self { report_data, keys: keys.iter().map(hex::encode).collect(), size, levels }
+        let content = [&Sha256::digest(keys.concat())[..], &level.concat()].concat();
+        let report_data = Sha512::new_with_prefix("dstack-site-v1:").chain_update(&content).finalize().into();
+        Self { content, report_data, keys: keys.iter().map(hex::encode).collect(), size, levels }
     }
 
     /// The member `site` of the response to that challenge.

@@ -68,9 +68,9 @@ export class DstackClientV1 {
   }
 
   /**
-   * Evidence on any platform. Pass no caller's bytes, which get the caller a certificate, and on SEV-SNP the
-   * keys. Use `answerChallenge`.
-   * @param reportData at most 64 bytes; the hardware signs them, padded with zeros
+   * Evidence on any platform. Pass no caller's bytes, which can get the caller a certificate of the application.
+   * Use `answerChallenge`.
+   * @param reportData at most 64 bytes, or 32 on SEV-SNP; the hardware signs them, padded with zeros
    */
   async attest(
     reportData: string | Uint8Array,

@@ -136,7 +136,7 @@ export class DstackClient {
 
   /**
    * A quote of Intel TDX. On other platforms it is empty, and the call warns: use `attest` there.
-   * Pass no caller's bytes, which get the caller a certificate, and on SEV-SNP the keys. Use `answerChallenge`.
+   * Pass no caller's bytes, which can get the caller a certificate of the application. Use `answerChallenge`.
    * @param reportData at most 64 bytes; the hardware signs them, padded with zeros
    */
   async getQuote(reportData: string | Uint8Array): Promise<QuoteResponse> {
@@ -146,9 +146,9 @@ export class DstackClient {
   }
 
   /**
-   * Evidence on any platform. Pass no caller's bytes, which get the caller a certificate, and on SEV-SNP the
-   * keys. Use `answerChallenge`.
-   * @param reportData at most 64 bytes; the hardware signs them, padded with zeros
+   * Evidence on any platform. Pass no caller's bytes, which can get the caller a certificate of the application.
+   * Use `answerChallenge`.
+   * @param reportData at most 64 bytes, or 32 on SEV-SNP; the hardware signs them, padded with zeros
    */
   async attest(reportData: string | Uint8Array): Promise<AttestResponse> {
     checkSurplus('attest(reportData)', arguments, 1, SHAPES.evidence);

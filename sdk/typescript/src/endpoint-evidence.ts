@@ -7,7 +7,7 @@ import type { Question } from './endpoint-query.js';
 import { holds, readGpuEvidence } from './results.js';
 import { SiteBatches } from './site-batches.js';
 import { SiteKeys } from './site-keys.js';
-import { isSiteChallenge } from './site-statement.js';
+import { isSiteChallenge, type SiteStatement } from './site-statement.js';
 
 /** JSON in two parts. The first is large, and many responses share it. */
 export type Body = readonly [shared: Uint8Array, own: string];
@@ -38,7 +38,7 @@ export class EndpointEvidence {
     this.#namesKeys = certificates.length > 0;
     this.#batches = new SiteBatches(
       () => keys.list(warn),
-      (reportData) => this.#attestStatement(reportData),
+      (statement) => this.#attestStatement(statement),
     );
   }
 
@@ -66,10 +66,11 @@ export class EndpointEvidence {
   }
 
   /** @returns null on a socket without `GetKey`, which attests no 64 bytes of its caller's choice */
-  async #attestStatement(reportData: string): Promise<Uint8Array | null> {
+  async #attestStatement({ content, reportData }: SiteStatement): Promise<Uint8Array | null> {
     if (this.#isRefused()) return null;
     try {
-      const answer = await this.#agent.call(this.#path, { report_data: reportData });
+      // On SEV-SNP our agent must hash the statement itself, and upstream's agent reads only the hash.
+      const answer = await this.#agent.call(this.#path, { site_statement: content, report_data: reportData });
       if (!holds(answer.bytes('attestation'), reportData)) answer.invalid('attestation', 'evidence over the statement');
       return opening(answer.text('attestation'));
     } catch (error) {

@@ -10,7 +10,7 @@ export interface TlsKeyOptions {
   readonly altNames?: readonly string[];
   /**
    * Puts the attestation of this instance, bound to the key, into the certificate. Default: false.
-   * That key can fetch all of the application's keys if it is only a client's, or on SEV-SNP.
+   * That key can fetch all of the application's keys if it is only a client's.
    */
   readonly usageRaTls?: boolean;
   /** Default: true. */

@@ -1,7 +1,7 @@
 // Answers all site challenges that wait with one piece of evidence.
 import { DstackError } from './dstack-error.js';
 import { takePlace } from './site-places.js';
-import { type Site, siteStatement } from './site-statement.js';
+import { type Site, type SiteStatement, siteStatement } from './site-statement.js';
 
 export interface SharedEvidence<Evidence> {
   /** The same object for all callers of a batch. */
@@ -20,11 +20,11 @@ let lastTurn = Promise.resolve();
 
 export class SiteBatches<Evidence> {
   readonly #keys: () => Promise<readonly string[]>;
-  readonly #attest: (reportData: string) => Promise<Evidence>;
+  readonly #attest: (statement: SiteStatement) => Promise<Evidence>;
   readonly #waiting = new Set<Caller<Evidence>>();
   #hasTurn = false;
 
-  constructor(keys: () => Promise<readonly string[]>, attest: (reportData: string) => Promise<Evidence>) {
+  constructor(keys: () => Promise<readonly string[]>, attest: (statement: SiteStatement) => Promise<Evidence>) {
     this.#keys = keys;
     this.#attest = attest;
   }
@@ -60,7 +60,7 @@ export class SiteBatches<Evidence> {
     try {
       const challenges = callers.map(({ challenge }) => challenge);
       const statement = siteStatement(await this.#keys(), challenges);
-      const evidence = await this.#attest(statement.reportData);
+      const evidence = await this.#attest(statement);
       for (const [index, caller] of callers.entries()) caller.resolve({ evidence, site: statement.siteOf(index) });
     } catch (error) {
       for (const caller of callers) caller.reject(error);

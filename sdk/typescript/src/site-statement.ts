@@ -10,7 +10,9 @@ export interface Site {
 }
 
 export interface SiteStatement {
-  /** In hex. */
+  /** The digest of the keys and the root of the challenges, in hex. */
+  readonly content: string;
+  /** Its tagged hash, in hex. */
   readonly reportData: string;
   siteOf(index: number): Site;
 }
@@ -32,6 +34,7 @@ export function siteStatement(keys: readonly string[], challenges: readonly stri
   for (; level.length > 1; level = parentsOf(level)) levels.push(level);
   const content = sha256(keys.join('')) + level.join('');
   return {
+    content,
     reportData: createHash('sha512').update('dstack-site-v1:').update(content, 'hex').digest('hex'),
     siteOf(index) {
       const path = levels.flatMap((nodes, height) => nodes[(index >> height) ^ 1] ?? []);

@@ -7,6 +7,7 @@ import { ownAppInfo } from '../../guest-agent/own-app-info.js';
 import { type KeyAttempts, untilKeysCome } from '../../guest-agent/provisioning/until-keys-come.js';
 import { createAgentEvidence } from '../../kms/self/agent-evidence.js';
 import { createAgentCall } from '../../kms/self/agent-http.js';
+import { deriveProofKey } from '../../lib/crypto/key-proof.js';
 import { REPORT_DATA_LENGTH } from '../../lib/crypto/report-data.js';
 import { equalBytes } from '../../lib/encoding/bytes.js';
 import { hex } from '../../lib/encoding/hex.js';
@@ -35,8 +36,8 @@ const NO_EVENTS = "EmitEvent is not available in the agent's container; use the 
  */
 export async function platformBesideAgent({ core, compose }: PlatformInputs): Promise<AgentPlatform> {
   const call = createAgentCall(`unix:${core.agentSocket}`);
-  const { attest } = createAgentEvidence(call);
-  const attestation = await attest(new Uint8Array(REPORT_DATA_LENGTH));
+  let ofImage = createAgentEvidence(call);
+  const attestation = await ofImage.attest(new Uint8Array(REPORT_DATA_LENGTH));
   const measured = ownAppInfo(attestation).composeHash;
   if (!equalBytes(measured, compose.hash))
     throw new ConfigError(
@@ -47,7 +48,7 @@ export async function platformBesideAgent({ core, compose }: PlatformInputs): Pr
     evidence: {
       variant: teeVariantOf(attestation.platform),
       development: false,
-      attest,
+      attest: (reportData, options) => ofImage.attest(reportData, options),
       nsmDocument: null,
       emitEvent: () => Promise.reject(new ServiceError('UNSUPPORTED_PLATFORM', NO_EVENTS)),
     },
@@ -57,7 +58,8 @@ export async function platformBesideAgent({ core, compose }: PlatformInputs): Pr
     banner: [],
     collateral: null,
     async checkKeys(keys) {
-      // An agent that knows the declared names gives no other key.
+      // An agent that knows the declared names gives no other key, not even the proof key.
+      ofImage = createAgentEvidence(call, deriveProofKey(keys.k256Key));
       const path = keys.declaredKeys?.[0] ?? COMPARED_NAME;
       const { key } = await call('GetKey', { path });
       if (key === hex(createKeyDeriver(keys).getKey({ path, purpose: '', algorithm: '' }).key)) return;

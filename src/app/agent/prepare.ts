@@ -194,6 +194,7 @@ export async function prepare(
     signer: certSignerFor(keys, keyInputs),
     machine,
     containers: engine,
+    isUpstream: core.simulator.upstreamRelease !== null,
     shutDown: shutdownOf({
       hostApiUrl: sys.hostApiUrl,
       simulated: evidence.development && overrides.powerOff === undefined,

@@ -26,6 +26,8 @@ import { createInfo, type InstanceInfo, publicInfo, publicInfoV1 } from '../../g
 import { forVisitors } from '../../guest-agent/requester.js';
 import type { Machine } from '../../guest-agent/machine.js';
 import { createOwnAppId } from '../../guest-agent/own-app-id.js';
+import { limitedOnSevSnp } from '../../guest-agent/limited-evidence.js';
+import { deriveProofKey } from '../../lib/crypto/key-proof.js';
 import { createQuoter } from '../../guest-agent/quote.js';
 import { createScopeGrants, type ScopeGrants } from '../../guest-agent/scope-grants.js';
 import { createAppSigner } from '../../guest-agent/sign.js';
@@ -96,6 +98,8 @@ export interface AgentServicesInputs extends Pick<
   readonly access: ExternalAccess | null;
   /** The external listener gives evidence of the GPUs. */
   readonly publicGpus: boolean;
+  /** A simulation in which this agent stands in for upstream's, which attests any bytes. */
+  readonly isUpstream: boolean;
   readonly onDemoCertificateError: (error: unknown) => void;
 }
 
@@ -117,9 +121,12 @@ export function createAgentServices(inputs: AgentServicesInputs): AgentServices 
   const { generation } = log;
   const deriver = createKeyDeriver(keys);
   const signer = createAppSigner(deriver);
-  const quoter = createQuoter({ evidence, vmConfig, simulatorForm: platform.simulatorForm });
+  const ownQuoter = createQuoter({ evidence, vmConfig, simulatorForm: platform.simulatorForm });
   const certifying = { evidence, signer: inputs.signer, k256Key: keys.k256Key, random: inputs.random };
-  const tlsKeys = createTlsKeys({ ...certifying, proofs: { prove: proverOf(keys), clock: inputs.clock } });
+  const proofs = { prove: proverOf(keys), clock: inputs.clock };
+  const makers = { evidence, quoter: ownQuoter, tlsKeys: createTlsKeys({ ...certifying, proofs }) };
+  const isLimited = evidence.variant === 'dstack-amd-sev-snp' && keys.keyProvider.kind === 'kms' && !inputs.isUpstream;
+  const { quoter, tlsKeys } = isLimited ? limitedOnSevSnp(makers, deriveProofKey(keys.k256Key)) : makers;
   const demoCertificate = createDemoCertificate({
     tlsKeys: createTlsKeys(certifying),
     now,
@@ -189,7 +196,7 @@ export function createAgentServices(inputs: AgentServicesInputs): AgentServices 
     },
     worker: {
       getInfo: getWorkerInfo,
-      attestAppKey: createAppKeyAttester({ quoter, signer, now, generation }),
+      attestAppKey: createAppKeyAttester({ quoter: ownQuoter, signer, now, generation }),
       getPage,
       getGpuPage,
       getSitePage: createSitePage({ ...facts, attestInTurn: inputs.attestInTurn, places: new SitePlaces(), now }),

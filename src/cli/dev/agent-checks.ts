@@ -40,7 +40,7 @@ export function agentChecks(system: System, workspace: Workspace, keep: Keep): C
 }
 
 async function tlsKey(client: Client): Promise<void> {
-  const request = { subject: 'app.example', alt_names: ['app.example'], usage_server_auth: true, usage_ra_tls: true };
+  const request = { subject: 'app.example', alt_names: ['app.example'], usage_client_auth: true, usage_ra_tls: true };
   const response = success(await client.post('/GetTlsKey', request));
   expectEqual((response['certificate_chain'] as string[]).length, 3, 'length of the chain');
 }

@@ -1,5 +1,7 @@
 import { createHash, randomBytes } from 'node:crypto';
-import { decodeAttestation, encodeAttestation } from '../../attestation/wire/decode.js';
+import { encodeAttestation } from '../../attestation/wire/decode.js';
+import { createAgentEvidence } from '../../kms/self/agent-evidence.js';
+import { createAgentCall } from '../../kms/self/agent-http.js';
 import { PROOF_KEY_NAME } from '../../lib/crypto/key-proof.js';
 import { randomP256Key } from '../../lib/crypto/p256.js';
 import { certificateReportData } from '../../lib/crypto/report-data.js';
@@ -22,12 +24,7 @@ export function sessionChecks(system: System, workspace: Workspace, keep: Keep):
   const session = async (client: ClientPem | null): Promise<SessionClient> =>
     keep(await sessionClient(system.kmsUrl, system.kmsCa, client));
   const agent = keep(unixClient(system.agentSocket));
-  const machine: Machine = {
-    attest: async (bytes) => {
-      const { attestation } = success(await agent.post('/Attest', { report_data: hex(bytes) }));
-      return decodeAttestation(Uint8Array.from(Buffer.from(String(attestation), 'hex')));
-    },
-  };
+  const machine: Machine = createAgentEvidence(createAgentCall(`unix:${system.agentSocket}`));
   const pair = async (): Promise<ClientPem> => {
     const { temp_ca_cert: cert, temp_ca_key: key } = success(
       await (await session(null)).post('/prpc/GetTempCaCert?json', {}),

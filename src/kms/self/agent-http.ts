@@ -19,6 +19,9 @@ export function defaultAgentAddress(): string {
   return `unix:${SOCKETS.find((path) => existsSync(path)) ?? SOCKETS[0]}`;
 }
 
+/** The agent has answered with the code INVALID_ARGUMENT. */
+export class RefusedArgument extends EvidenceSourceError {}
+
 /** One JSON call in the prpc dialect. @throws EvidenceSourceError */
 export type AgentCall = <Name extends AgentMethod>(
   method: Name,
@@ -65,7 +68,8 @@ function fieldsOf(method: string, status: number, body: Uint8Array): object {
     throw new EvidenceSourceError('DEVICE_BUSY', `the guest agent has no turn left for ${method}`);
   if (status === 200) return fields;
   const reason = error?.slice(0, 512) ?? `status ${status}`;
-  throw new EvidenceSourceError('DEVICE_FAILED', `guest agent refused ${method}: ${reason}`);
+  const Refusal = code === 'INVALID_ARGUMENT' ? RefusedArgument : EvidenceSourceError;
+  throw new Refusal('DEVICE_FAILED', `guest agent refused ${method}: ${reason}`);
 }
 
 function asSourceError(cause: unknown, address: string): EvidenceSourceError {

@@ -22,15 +22,28 @@ export interface ProofKey extends ProofEpochs {
   readonly key: Uint8Array;
 }
 
+/** @param k256Key the application's secp256k1 key */
+export function deriveProofKey(k256Key: Uint8Array): Uint8Array {
+  return hkdfSha256(k256Key, [Buffer.from(PROOF_KEY_NAME)]);
+}
+
 /** @param k256Key the application's secp256k1 key of those epochs */
 export function proofKeyOf(k256Key: Uint8Array, { rootEpoch, appEpoch }: ProofEpochs): ProofKey {
-  return { key: hkdfSha256(k256Key, [Buffer.from(PROOF_KEY_NAME)]), rootEpoch, appEpoch };
+  return { key: deriveProofKey(k256Key), rootEpoch, appEpoch };
 }
 
 /** @param end the last second in which the proof counts */
 export function makeProof({ key, rootEpoch, appEpoch }: ProofKey, reportData: Uint8Array, end: bigint): Uint8Array {
   const mac = createHmac('sha256', key).update(reportData).update(uint64(end)).digest();
   return Buffer.concat([uint32(rootEpoch), uint32(appEpoch), uint64(end), mac]);
+}
+
+/**
+ * Tells an agent on SEV-SNP that the application itself has chosen these 64 bytes. A KMS takes it for no proof, since
+ * the message of those is longer.
+ */
+export function makeProofForAgent(proofKey: Uint8Array, reportData: Uint8Array): Uint8Array {
+  return createHmac('sha256', proofKey).update(reportData).digest();
 }
 
 /** What a proof claims, unverified; null unless it has the length of one. */

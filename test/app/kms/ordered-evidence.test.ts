@@ -176,5 +176,5 @@ it('the refusal names both ways out, and each lets a caller without a proof in',
 
 it('SEV-SNP needs no proof, since its evidence cannot show one to be needed', async () => {
   const running = await RunningApplication.start('sev-snp');
-  expect(await running.released()).toEqual(all('released'));
+  expect(await running.released({ evidence: running.machine })).toEqual(all('released'));
 });

@@ -143,7 +143,8 @@ async function tlsKeys(client, system, check) {
       notBefore: 1_700_000_000,
       notAfter: 2_000_000_000,
       withAppInfo: true,
-      usageRaTls: true,
+      // There, our agent puts no evidence into a server's certificate.
+      usageRaTls: system.platform !== 'sev-snp',
       usageClientAuth: true,
     };
     const [one, two] = [await client.getTlsKey(options), await client.getTlsKey(options)];

@@ -48,7 +48,7 @@ def _keys(client: DstackClient, system: dict) -> None:
 
 
 def _evidence(client: DstackClient, system: dict) -> None:
-    challenge = os.urandom(64)
+    challenge = os.urandom(32 if system["platform"] == "sev-snp" else 64)
     rtmrs = _quotes(client, challenge) if system["hasQuotes"] else _no_quotes(client, challenge)
     with check("dstack-sdk attest"):
         true(challenge in client.attest(challenge).decode_attestation(), "the challenge is not in the attestation")
@@ -102,7 +102,9 @@ def _signs(client: DstackClient) -> None:
 
 def _certificates(client: DstackClient, system: dict) -> None:
     with check("dstack-sdk get_tls_key: key and chain up to the CA of the KMS"):
-        answer = client.get_tls_key("interop", ["interop.example"], usage_ra_tls=True, usage_client_auth=True, not_after=2_000_000_000)
+        # There, our agent puts no evidence into a server's certificate.
+        attested = system["platform"] != "sev-snp"
+        answer = client.get_tls_key("interop", ["interop.example"], usage_ra_tls=attested, usage_client_auth=True, not_after=2_000_000_000)
         chain = [x509.load_pem_x509_certificate(pem.encode()) for pem in answer.certificate_chain]
         for certificate, issuer in zip(chain, chain[1:]):
             certificate.verify_directly_issued_by(issuer)

@@ -227,7 +227,7 @@ export const Tappd: GenService<{
   },
   /**
    * RawQuote returns a TDX quote over exactly the 64 bytes given.
-   * Pass no caller's bytes, which get the caller a certificate, and on SEV-SNP the keys.
+   * Pass no caller's bytes, which can get the caller a certificate of the application.
    *
    * @generated from rpc dstack.guestagent.v1.Tappd.RawQuote
    */

@@ -19,7 +19,7 @@ pub async fn checks(system: &System) -> Result<()> {
         check("DstackClient::get_quote: an empty quote and an empty log", quotes_nothing(&client)).await?;
     }
     check("DstackClient::get_quote: 65 bytes are refused", refuses_long(&client)).await?;
-    check("DstackClient::attest", attests(&client)).await?;
+    check("DstackClient::attest", attests(&client, system)).await?;
     check("DstackClient::info", describes(&client, system)).await?;
     check("DstackClient::version", version(&client)).await?;
     for algorithm in ["ed25519", "secp256k1", "k256", "secp256k1_prehashed"] {
@@ -50,7 +50,7 @@ async fn quotes(client: &DstackClient) -> Result<()> {
 }
 
 async fn quotes_nothing(client: &DstackClient) -> Result<()> {
-    let answer = client.get_quote(vec![0xa5; 48]).await?;
+    let answer = client.get_quote(vec![0xa5; 32]).await?;
     equal(answer.quote.as_str(), "")?;
     equal(answer.decode_event_log()?.len(), 0)
 }
@@ -59,9 +59,10 @@ async fn refuses_long(client: &DstackClient) -> Result<()> {
     equal(client.get_quote(vec![0; 65]).await.is_err(), true)
 }
 
-async fn attests(client: &DstackClient) -> Result<()> {
-    let attestation = client.attest(vec![0xa5; 64]).await?.decode_attestation()?;
-    ensure!(attestation.windows(64).any(|window| window == [0xa5; 64]), "the challenge is not in the attestation");
+async fn attests(client: &DstackClient, system: &System) -> Result<()> {
+    let challenge = vec![0xa5; if system.is_sev_snp { 32 } else { 64 }];
+    let attestation = client.attest(challenge.clone()).await?.decode_attestation()?;
+    ensure!(attestation.windows(challenge.len()).any(|window| window == challenge), "the challenge is not in the attestation");
     Ok(())
 }
 
@@ -113,7 +114,7 @@ async fn refuses_algorithm(client: &DstackClient) -> Result<()> {
 }
 
 async fn certifies(client: &DstackClient, system: &System) -> Result<()> {
-    let config = TlsKeyConfig::builder().subject("interop").alt_names(vec!["interop.example".into()]).usage_ra_tls(true).build();
+    let config = TlsKeyConfig::builder().subject("interop").alt_names(vec!["interop.example".into()]).usage_ra_tls(!system.is_sev_snp).build();
     let answer = client.get_tls_key(config).await?;
     ensure!(answer.key.starts_with("-----BEGIN PRIVATE KEY-----\n"), "not a PKCS#8 PEM");
     let pems = answer.certificate_chain.iter().map(|pem| Ok(parse_x509_pem(pem.as_bytes())?.1)).collect::<Result<Vec<_>>>()?;

@@ -20,6 +20,8 @@ pub struct System {
     pub registered_hash: String,
     /// Of AWS Nitro.
     pub is_enclave: bool,
+    /// There, our agent attests only 32 bytes, and no server's certificate.
+    pub is_sev_snp: bool,
     /// False without Intel TDX.
     pub has_quotes: bool,
 }
@@ -40,6 +42,7 @@ fn load() -> Result<System> {
         kms_ca: std::fs::read(text("kmsCa")?)?,
         registered_hash: text("registeredHash")?,
         is_enclave: text("platform")? == "nitro",
+        is_sev_snp: text("platform")? == "sev-snp",
         has_quotes: content["hasQuotes"].as_bool().context("no hasQuotes")?,
     })
 }
