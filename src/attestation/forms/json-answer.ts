@@ -1,9 +1,11 @@
 import { isJsonObject } from '../../lib/encoding/json-fields.js';
+import { orNull } from '../../lib/errors/base.js';
 import { VerifyInputError } from '../../lib/errors/verify-input-error.js';
 import { badField, bytesIn, type Fields, jsonTextIn, listIn, objectIn, textIn } from './answer-fields.js';
 import { evidenceInPem } from './certificate.js';
 import { type Evidence, evidenceKind } from './evidence.js';
 import { nestedEvidence } from './nested-evidence.js';
+import { attestationAround, providerFields } from './providers.js';
 import { withRootKeys } from './root-keys.js';
 import { MAX_ERROR_TEXT, noEvidence } from './unwrap.js';
 
@@ -18,8 +20,8 @@ export function evidenceInAnswer(answer: unknown): Evidence {
   } catch (error) {
     if (!(error instanceof VerifyInputError)) throw error;
     const places = nestedEvidence(answer);
-    if (places.length === 0) throw error;
-    const advice = `Evidence is at ${places.join(', ')}: verify one at a time, cut out with jq '${places[0]}'`;
+    if (places[0] === undefined) throw error;
+    const advice = `Evidence is at ${places.map(({ path }) => path).join(', ')}: verify one at a time, cut out with jq '${places[0].filter}'`;
     throw new VerifyInputError('INPUT_UNREADABLE', `${error.message}. ${advice}`, { cause: error.cause });
   }
 }
@@ -33,7 +35,8 @@ function evidenceInFields(answer: unknown): Evidence {
     quoteIn(answer, 'intel_quote') ??
     certificateIn(answer) ??
     documentIn(answer) ??
-    quoteIn(answer, 'quote');
+    quoteIn(answer, 'quote') ??
+    quoteIn(providerFields(answer) ?? {}, 'quote');
   if (found !== null) return withRootKeys(found, answer);
   throw new VerifyInputError('INPUT_UNREADABLE', whyNone(answer));
 }
@@ -60,8 +63,8 @@ function documentIn(answer: Fields): Evidence | null {
 }
 
 /**
- * GetQuote, GET /attestation, Tappd.TdxQuote; inference services, which add the answer of Info as `info`. Without the event
- * log the application is not known.
+ * GetQuote, GET /attestation, Tappd.TdxQuote; services that add the answer of Info as `info`, or only its `tcb_info`.
+ * Without the event log the application is not known. The log is replayed against the quote, wherever it comes from.
  */
 function quoteIn(answer: Fields, field: 'quote' | 'intel_quote'): Evidence | null {
   const bytes = bytesIn(answer, field);
@@ -70,9 +73,17 @@ function quoteIn(answer: Fields, field: 'quote' | 'intel_quote'): Evidence | nul
   const hasInfo = field === 'intel_quote' || isJsonObject(answer['info']);
   const info = (hasInfo ? objectIn(answer, 'info') : null) ?? {};
   const eventLog =
-    jsonTextIn(answer, 'event_log', 'array') || jsonTextIn(objectIn(info, 'tcb_info') ?? {}, 'event_log', 'array');
+    jsonTextIn(answer, 'event_log', 'array') ||
+    jsonTextIn(
+      objectIn(info, 'tcb_info') ?? orNull(VerifyInputError, () => objectIn(answer, 'tcb_info')) ?? {},
+      'event_log',
+      'array',
+    );
   const vmConfig = jsonTextIn(answer, 'vm_config', 'object') || jsonTextIn(info, 'vm_config', 'object');
-  return { ...recognised(bytes, field), log: eventLog === '' ? null : { eventLog, vmConfig } };
+  const evidence = recognised(bytes, field);
+  const whole = evidence.kind === 'quote' && vmConfig === '' ? attestationAround(bytes) : null;
+  if (eventLog === '') return whole === null ? evidence : recognised(whole.bytes, field);
+  return { ...evidence, log: { eventLog, vmConfig: whole?.config ?? vmConfig } };
 }
 
 /** GetMeta repeats the answer of Bootstrap, whose evidence must be over the keys that the KMS names now. */

@@ -1,7 +1,14 @@
 import { isJsonObject } from '../../lib/encoding/json-fields.js';
+import { orNull } from '../../lib/errors/base.js';
+import { VerificationError } from '../../lib/errors/verification-error.js';
+import { parseNsmDocument } from '../nitro/document.js';
+import { parseSnpReport } from '../sev-snp/report.js';
+import { parseQuote } from '../tdx/quote.js';
+import { decodeAttestation } from '../wire/decode.js';
 import { camelCase } from './answer-fields.js';
 import { bytesOfNumbers, bytesOfText } from './byte-text.js';
-import { evidenceKind } from './evidence.js';
+import { type EvidenceKind, evidenceKind } from './evidence.js';
+import { PHALA_CHAIN, providerFields } from './providers.js';
 import { MAX_EVIDENCE_BYTES } from './unwrap.js';
 
 const MAX_DEPTH = 6;
@@ -11,26 +18,51 @@ const MAX_KEY_LENGTH = 64;
 const MIN_EVIDENCE_LENGTH = 1000;
 /** Fields that are read together with those beside them, such as the event log. */
 const FIELDS = new Set(['attestation', 'quote', 'intel_quote', 'document'].flatMap((name) => [name, camelCase(name)]));
+const LOGS = ['event_log', 'tcb_info'].flatMap((name) => [name, camelCase(name)]);
+const PARSERS: Readonly<Record<EvidenceKind, (bytes: Uint8Array) => object>> = {
+  quote: parseQuote,
+  'snp-report': parseSnpReport,
+  'nsm-document': parseNsmDocument,
+  attestation: decodeAttestation,
+};
+
+export interface Place {
+  /** As jq writes it. */
+  readonly path: string;
+  /** The filter of jq that cuts the evidence out, together with its event log. */
+  readonly filter: string;
+}
 
 /**
- * Where an answer holds evidence other than in its own known fields, as paths for jq: gateways list each of their machines.
+ * Where an answer holds evidence other than in its own known fields: gateways list each of their machines.
  * Copies of the answer's own evidence are left out. At most 16.
  */
-export function nestedEvidence(answer: unknown): readonly string[] {
+export function nestedEvidence(answer: unknown): readonly Place[] {
   const read = isJsonObject(answer) ? [answer, answer['bootstrap_info'], answer['bootstrapInfo']] : [];
-  const own = read.filter(isJsonObject).flatMap((fields) => [...FIELDS].map((name) => fields[name]));
-  const places = new Set<string>();
+  const valuesIn = (fields: unknown): unknown[] =>
+    isJsonObject(fields) ? [...FIELDS].map((name) => fields[name]).filter(Boolean) : [];
+  const atTop = read.flatMap(valuesIn);
+  const own = atTop.length === 0 && isJsonObject(answer) ? [providerFields(answer)?.['quote']] : atTop;
+  const places = new Map<string, Place>();
+  const add = (path: string, filter = path): void => void (places.has(path) || places.set(path, { path, filter }));
   const search = (parent: unknown, path: string, depth: number): void => {
     if (typeof parent !== 'object' || parent === null || depth > MAX_DEPTH) return;
-    for (const [key, value] of Array.isArray(parent) ? parent.entries() : Object.entries(parent)) {
+    const ofProvider = isJsonObject(parent) ? providerFields(parent)?.['quote'] : undefined;
+    const hasLog = LOGS.some((name) => name in parent);
+    for (const [key, given] of Array.isArray(parent) ? parent.entries() : Object.entries(parent)) {
       if (places.size === MAX_PLACES) return;
+      const isChain = key === PHALA_CHAIN && isEvidence(ofProvider);
+      const value = isChain ? ofProvider : given;
       if (typeof value === 'string' && own.includes(value)) continue;
       if (!isEvidence(value)) search(value, pathTo(path, key), depth + 1);
-      else if (!own.includes(value)) places.add(FIELDS.has(String(key)) ? path : pathTo(path, key));
+      else if (own.includes(value)) continue;
+      else if (path !== '' && (isChain || FIELDS.has(String(key)))) add(path);
+      else
+        add(pathTo(path, key), hasLog && !isChain ? `${path || '.'} | .quote = ${pathTo('', key)}` : pathTo(path, key));
     }
   };
   search(answer, '', 0);
-  return [...places];
+  return [...places.values()];
 }
 
 function pathTo(parent: string, key: string | number): string {
@@ -47,5 +79,7 @@ function isEvidence(value: unknown): boolean {
   // Event logs and configurations are long, and decoding takes several passes to refuse them.
   if (typeof value === 'string' && /^[[{]/.test(value)) return false;
   const bytes = typeof value === 'string' ? bytesOfText(value) : bytesOfNumbers(value);
-  return bytes !== null && evidenceKind(bytes) !== null;
+  const kind = bytes && evidenceKind(bytes);
+  // The first bytes of one long key in twelve are those of evidence.
+  return bytes !== null && kind !== null && orNull(VerificationError, () => PARSERS[kind](bytes)) !== null;
 }

@@ -52,7 +52,7 @@ export async function judgeAnswer(
   const asked = isReportDataFresh && ofContent === 'report data' ? 'challenge' : ofContent;
   const typed = await withImageType((await options.withContract?.(found, request)) ?? found, request.images);
   const connected = await withConnection(typed, { ...connection, certificate: options.serverCertificate }, request);
-  const others = nestedEvidence(jsonOf(content));
+  const others = nestedEvidence(jsonOf(content)).map(({ path }) => path);
   const all = [
     ...connected.checks.filter(({ name }) => name !== 'gpus'),
     ...(found.simulated ? [{ name: 'vendor-root', tier: 'warning', value: false, refusal: null } as const] : []),

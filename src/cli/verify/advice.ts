@@ -28,7 +28,7 @@ export interface Asked {
 
 /** Advice beside the verdict's own next steps. The check that failed says more than a code with several causes. */
 export function adviceOn(
-  { checks, refusal }: EvidenceVerdict,
+  { checks, refusal, claims }: EvidenceVerdict,
   { isOnline, hasMinimum, source }: Asked,
 ): string | undefined {
   const failed = checks.find((check) => check.refusal === refusal);
@@ -37,6 +37,7 @@ export function adviceOn(
     return tier === 'none' && value !== null ? `To check the GPUs, add --gpus ${String(value)}.` : undefined;
   }
   if (refusal instanceof QuoteWithoutTpm) return undefined;
+  if (refusal.code === 'IMAGE_NOT_VERIFIABLE' && (claims['config'] ?? '') === '') return WITHOUT_CONFIGURATION;
   if (failed.name === 'revocation') return isOnline ? undefined : "With --online, the command asks AMD's key service.";
   if (isOnline && refusal.code === 'COLLATERAL_UNAVAILABLE')
     return 'No service delivered what is missing. Try again later, or name another with --pccs, --amd-kds or --nvidia-proxy.';
@@ -57,6 +58,10 @@ export function adviceOn(
 function isOfOtherRoot(error: unknown): boolean {
   return error instanceof NotUnderRoot || (error instanceof Error && isOfOtherRoot(error.cause));
 }
+
+/** The image's files do not help here, since the registers depend on the machine's shape too. */
+const WITHOUT_CONFIGURATION =
+  'The evidence lacks the configuration of its VM. Verify a response that has vm_config, or name a file with the measurements of the image with --known-measurements.';
 
 const BEHIND_INGRESS = 'This site has only the evidence of dstack-ingress. Ask its owner to serve /attestation.';
 

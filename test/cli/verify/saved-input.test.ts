@@ -30,6 +30,12 @@ const log = formatEventLog(attestation.platform.eventLog);
 const events: unknown = JSON.parse(log);
 const ANSWER = { intel_quote: hex(quote), event_log: events };
 const OTHER = { quote: hex(quote.with(600, 1)) };
+const LONG_KEY = '8e'.repeat(1200);
+const phala = (leaf: Uint8Array, info: object | null) => ({
+  app_certificates: [{ quote: hex(leaf) }, { quote: OTHER.quote }, { quote: null }],
+  tcb_info: info,
+  error: null,
+});
 const FILES = {
   collateral: recordingJson([...vendorAnswers(SEED, { now: clock() }), ...gpus.recording()]),
   compose: COMPOSE,
@@ -73,12 +79,46 @@ describe('the answer of an application', () => {
       'with the log in its info',
       { intel_quote: hex(quote), info: { tcb_info: JSON.stringify({ event_log: events }) } },
     ],
+    ['with the log in a tcb_info beside the quote', { quote: hex(quote), tcb_info: { event_log: events } }],
+    ['with another tcb_info beside its log', { ...ANSWER, tcb_info: 'UpToDate' }],
+    ['of Phala Cloud', phala(quote, { event_log: events })],
+    [
+      'of a NEAR MPC node',
+      { tee_participant_info: { Dstack: { quote: [...quote], tcb_info: { event_log: events } } } },
+    ],
+    ['with a long key that begins like evidence', { ...ANSWER, keys: [LONG_KEY] }],
     ['that repeats itself in a list', { ...ANSWER, all_attestations: [ANSWER], nvidia_payload: null }],
     ['in binary, saved by curl -i', Buffer.concat([Buffer.from('HTTP/2 200\r\n\r\n'), encodeAttestation(attestation)])],
   ])('is read %s', async (_, answer) => {
     expect(await verify(answer)).toMatch(
       /^0 SIMULATED, application as expected, operating system not checked, GPUs not checked, challenge not checked, connection not checked\n/,
     );
+  });
+
+  it.each([[{ event_log: events }], [null]])(
+    "has its VM configuration after Phala Cloud's quote (%#)",
+    async (info) => {
+      const platform = { ...attestation.platform, quote: Buffer.concat([quote, new Uint8Array(70)]) };
+      const whole = encodeAttestation({
+        ...attestation,
+        platform,
+        stack: { ...attestation.stack, config: '{"cpu_count":2}' },
+      });
+      expect(await verifyJson(phala(whole.subarray(4), info))).toMatchObject({
+        accepted: true,
+        claims: { config: '{"cpu_count":2}' },
+      });
+    },
+  );
+
+  it('without a VM configuration, is not told to give the files of the image', async () => {
+    expect(await verify(ANSWER, { osImage: hex(IMAGE) })).toMatch(
+      /^1 REFUSED IMAGE_NOT_VERIFIABLE[^]*lacks the configuration/,
+    );
+  });
+
+  it("is refused if Phala Cloud's log is not that of the quote", async () => {
+    expect(await verify(phala(quote, { event_log: (events as unknown[]).slice(0, -1) }))).toMatch(/^1 REFUSED/);
   });
 
   it.each([['{"cpu_count":2}'], [{ cpu_count: 2 }]])('has its VM configuration in info, as %j', async (config) => {
@@ -112,6 +152,9 @@ it.each<[string, unknown]>([
   ['certificate_chain of the answer is not an array', { certificate_chain: {} }],
   ['nvidia_payload of the answer has no array', { ...ANSWER, nvidia_payload: '{}' }],
   ['at .gateway_attestation, .model_attestations[0]:', { gateway_attestation: ANSWER, model_attestations: [OTHER] }],
+  [`at .instances[0]: verify one at a time, cut out with jq '.instances[0]'`, { instances: [phala(quote, {})] }],
+  ['at .evidence:', { key: LONG_KEY, evidence: ANSWER }],
+  [`jq '.a | .quote = .tdx_quote'`, { a: { tdx_quote: hex(quote), event_log: events } }],
   ['at .[0], .[1]:', [ANSWER, OTHER]],
   ['at .attestation.tdx_quote:', { attestation: { tdx_quote: [...quote] } }],
   [String.raw`jq '."a\u0027\u003b"'`, { "a';": ANSWER }],
