@@ -1,7 +1,6 @@
 import { createVerifierServices, warnOfUnwritableCaches } from '../../app/verifier/services.js';
 import { SILENT } from '../../lib/log/log.js';
 import {
-  addressWarning,
   parseVerifierConfig,
   readVerifierConfig,
   type VerifierDocument,
@@ -20,8 +19,6 @@ export async function checkVerifier(
   problems.push(...document.errors);
   notes.push(...document.variables.used.map((name) => `${name} is set, and overrides the file`));
   notes.push(...document.variables.unused.map((name) => `${name} names no setting`));
-  const warning = addressWarning(document);
-  if (warning !== null) notes.push(warning);
   const log = { ...SILENT, warn: (_fields: object, text: string) => void notes.push(text) };
   await rehearsal.step(null, () => createVerifierServices(config, { log }).close());
   await warnOfUnwritableCaches(config, log);

@@ -7,12 +7,7 @@ import { startTracing } from '../../daemon/telemetry/tracing.js';
 import type { Listener } from '../../http/listen/listener.js';
 import { mergeDocuments } from '../../lib/config/merge.js';
 import { readWholeFile } from '../../lib/files/read-file.js';
-import {
-  addressWarning,
-  parseVerifierConfig,
-  readVerifierConfig,
-  type VerifierConfig,
-} from '../../verifier/config/verifier-config.js';
+import { parseVerifierConfig, readVerifierConfig, type VerifierConfig } from '../../verifier/config/verifier-config.js';
 import { upstreamVerify } from '../../verifier/handlers/upstream-verify.js';
 import { MAX_REQUEST_BYTES } from '../../verifier/handlers/verifier.js';
 import { curlOf, placeOf } from '../announcement.js';
@@ -30,8 +25,7 @@ export interface VerifierOptions {
 /** Runs the Verifier service until it is stopped. */
 export async function runVerifier(options: VerifierOptions): Promise<void> {
   const service = becomeService(options.logLevel);
-  const { config, overrides, warning } = await prepare(options, service);
-  if (warning !== null) service.log.warn({}, warning);
+  const { config, overrides } = await prepare(options, service);
   const stopTracing = await startTracing('dstack-verifier', service.log);
   let listener: Listener | undefined;
   await serve(service, {
@@ -72,7 +66,6 @@ async function prepare(
 ): Promise<{
   readonly config: VerifierConfig;
   readonly overrides: VerifierOverrides;
-  readonly warning: string | null;
 }> {
   const document = readVerifierConfig(config ?? null, process.env);
   const { files, errors, variables } = document;
@@ -82,7 +75,6 @@ async function prepare(
   const simulated = dev ? (await import('./development-settings.js')).developmentVerifier() : null;
   const settings = { ...simulated?.settings, ...(port === undefined ? {} : { port }) };
   return {
-    warning: addressWarning(document),
     config: parseVerifierConfig({ ...document, value: mergeDocuments(document.value, settings) }),
     overrides: { log, processMetrics, environment: process.env, gpuRoots: simulated?.gpuRoots ?? [] },
   };

@@ -91,12 +91,6 @@ export function readVerifierConfig(file: string | null, environment: Environment
   return { ...document, value: mergeDocuments(document.value, settings), variables };
 }
 
-/** Set when the mere presence of a file has opened the service to the network. */
-export function addressWarning({ files, value }: ConfigDocument): string | null {
-  if (files.length === 0 || value['address'] !== undefined) return null;
-  return 'the configuration names no address, so the Verifier listens on 0.0.0.0, open to the network and without authentication: set address = "127.0.0.1", or "0.0.0.0" if you mean that';
-}
-
 /** @throws ConfigError CONFIG_INVALID naming every offending key */
 export function parseVerifierConfig(document: ConfigDocument & Partial<VerifierDocument>) {
   const source = [sourceOf(document), ...(document.variables?.used ?? [])].join(', ');
@@ -106,8 +100,8 @@ export function parseVerifierConfig(document: ConfigDocument & Partial<VerifierD
   const { workers: _workers, keep_alive: _alive, limits: _limits, ...settings } = rest;
   return camelCased({
     ...settings,
-    // A file that names no address means upstream's default.
-    address: address ?? (document.files.length === 0 ? '127.0.0.1' : '0.0.0.0'),
+    // The service authenticates no caller. Upstream's default is 0.0.0.0, which the file that it ships also states.
+    address: address ?? '127.0.0.1',
     attestation: trustOf(pccs === '' ? attestation : { ...attestation, urls: { ...attestation.urls, pccs } }),
     knownMeasurements: image.known_measurements,
     gcpFirmware: image.gcp_pcr0,

@@ -1,11 +1,7 @@
 import { join } from 'node:path';
 import { expect, it } from 'vitest';
 import { checkConfig } from '../../../src/cli/config/check.js';
-import {
-  addressWarning,
-  parseVerifierConfig,
-  readVerifierConfig,
-} from '../../../src/verifier/config/verifier-config.js';
+import { parseVerifierConfig, readVerifierConfig } from '../../../src/verifier/config/verifier-config.js';
 import { temporaryFolder } from '../../support/images/small-image.js';
 
 const fileWith = (toml: string): string => join(temporaryFolder({ 'v.toml': Buffer.from(toml) }), 'v.toml');
@@ -25,7 +21,8 @@ it("has upstream's defaults, but listens on loopback without a file", () => {
     peerShare: 0.25,
   };
   expect(read(null)).toMatchObject({ ...defaults, address: '127.0.0.1' });
-  expect(read('')).toMatchObject({ ...defaults, address: '0.0.0.0' });
+  expect(read('')).toMatchObject({ ...defaults, address: '127.0.0.1' });
+  expect(read('address = "0.0.0.0"').address).toBe('0.0.0.0');
   expect(read('image_download_url = ""').imageDownloadUrl).toBeNull();
 });
 
@@ -71,11 +68,4 @@ it('`config check verifier` reads the files that the configuration names', async
     await expect(checkConfig('verifier', fileWith(toml), {})).rejects.toThrow('/absent.json');
   const inFile = await checkConfig('verifier', fileWith('image_cache_dir = "/dev/null"'), {});
   expect(JSON.stringify(inFile)).toContain('nothing can be stored in image_cache_dir: /dev/null is not a folder');
-});
-
-it('warns when a file without an address opens the service to the network', () => {
-  const document = { files: ['x.conf'], errors: [], value: { port: 8081 } };
-  expect(addressWarning(document)).toContain('listens on 0.0.0.0');
-  expect(addressWarning({ ...document, files: [] })).toBeNull();
-  expect(addressWarning({ ...document, value: { address: '0.0.0.0' } })).toBeNull();
 });
