@@ -37,33 +37,26 @@ async function site() {
   };
 }
 
-it('warns once of a second application under an id, before any copy of the policy has it', async () => {
+const SHARED = {
+  code: 'REFUSED',
+  message: expect.stringMatching(/have one application id.*--new-id.*add --app-id a1/),
+};
+
+it('allows a second application under an id only with --app-id', async () => {
   const s = await site();
   expect(await s.allow(await s.describe('pay', 'pay'))).toEqual([]);
   const mail = await s.describe('mail', 'mail');
   s.write('copy.json', s.read('policy.json'));
-  expect(await s.allow(mail, { copy: [s.at('copy.json')] })).toEqual([
-    expect.stringMatching(/^Warning: mail .* and pay .* have one application id.*--new-id/),
-  ]);
-  // A released pipeline looks the same if it renames everything beside its previous checkout.
-  expect(s.versions()).toBe(2);
-  expect(await s.allow(mail, { appId })).toEqual([]);
+  await expect(s.allow(mail, { copy: [s.at('copy.json')] })).rejects.toMatchObject(SHARED);
+  expect([s.versions(), s.read('copy.json')]).toEqual([1, s.read('policy.json')]);
+  expect([await s.allow(mail, { appId }), await s.allow(mail), s.versions()]).toEqual([[], [], 2]);
 });
 
-it('warns of two applications that share an id already, and lets each be upgraded', async () => {
+it('asks for the first of two applications too, and where a name is left', async () => {
   const s = await site();
-  const [pay, mail] = [await s.describe('pay', 'pay'), await s.describe('mail', 'mail')];
-  const warning = [expect.stringMatching(/^Warning: .* have one application id/)];
-  expect(await s.allow(pay)).toEqual(warning);
-  await s.allow(mail, { appId });
-  expect(await s.allow(mail)).toEqual(warning);
-  expect([await s.allow(await s.describe('mail', 'mail', 'mail:2')), s.versions()]).toEqual([warning, 3]);
-});
-
-it('warns where a name is left too', async () => {
-  const s = await site();
-  await s.allow(await s.describe('1', 'hello'));
-  expect(await s.allow(await s.describe('2', 'web', 'hello:2'))).toEqual([expect.stringMatching(/^Warning: web /)]);
+  const [hello, web] = [await s.describe('1', 'hello'), await s.describe('2', 'web', 'hello:2')];
+  for (const file of [hello, web]) await expect(s.allow(file)).rejects.toMatchObject(SHARED);
+  expect(s.read('policy.json')).toBe('{}');
 });
 
 it('says first whose keys a version gets, where no file shows the others', async () => {
@@ -87,11 +80,12 @@ it("waits for no named pipe in a neighbour's folder", async () => {
   expect([await s.allow(await s.describe('mail', 'mail')), s.versions()]).toEqual([[], 1]);
 });
 
-it('warns of a second application in a database', { timeout: 120_000 }, async (context) => {
+it('refuses a second application in a database', { timeout: 120_000 }, async (context) => {
   const [server, s] = [await postgres(context), await site()];
   await s.allow(await s.describe('pay', 'pay'));
   await s.describe('mail', 'mail');
-  const policy = (words: string) => policyCommand(`${words} --policy ${server.url()}`, { cwd: s.folder });
+  const policy = (words: string, status = 0) =>
+    policyCommand(`${words} --policy ${server.url()}`, { cwd: s.folder }, status);
   await policy('import policy.json');
-  expect(await policy('allow mail/app-compose.json')).toContain('have one application id');
+  expect(await policy('allow mail/app-compose.json', 1)).toContain('have one application id');
 });

@@ -105,7 +105,8 @@ describe('host maintenance', () => {
       echo 'services: { web: { image: busybox, init: true, command: sleep 3600 } }' >docker-compose.yaml &&
       ${pinImage('busybox')} &&
       dstack init --root-ca ~/kms/kms-ca.pem --os-image ${hash} && dstack policy allow app-compose.json --policy ~/policy.json &&
-      jq -Rs '{compose_file: .} + ${JSON.stringify(machine)}' app-compose.json | vmm CreateVm >vm-id.json)`);
+      jq --rawfile compose app-compose.json '{compose_file: $compose, app_id: .appId} + ${JSON.stringify(machine)}' expect.json |
+        vmm CreateVm >vm-id.json)`);
     app = production.vmm.guest('app');
     key = await keyNow();
     await app.run('echo kept >/dstack/persistent/note');

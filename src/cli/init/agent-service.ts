@@ -40,9 +40,13 @@ export function printAgentService(image: string): CommandResult {
   };
 }
 
-/** @throws CommandError REFUSED naming every fault */
+/**
+ * @param runner of `app-compose.json`
+ * @throws CommandError REFUSED naming every fault
+ */
 export function checkAgentService(
   { document, services }: ComposeSource,
+  runner: unknown,
   isDevelopment: boolean,
 ): { warnings: string[]; holders: Holders[] } {
   const faults = [...services].flatMap(([name, service]) =>
@@ -60,6 +64,11 @@ export function checkAgentService(
   const holders: Holders[] = [];
   if (agent !== undefined) {
     const at = `services.${AGENT_SERVICE}`;
+    // nerdctl refuses a config with `content`, and ignores the `driver_opts` that keep private keys off the disk.
+    if (runner !== 'docker-compose')
+      faults.push(
+        `runner in app-compose.json: only Docker Compose gives ${AGENT_SERVICE} its settings and keeps its volumes in memory; take out runner, and snapshotter with it`,
+      );
     for (const [key, fault] of faultsOf(agent, isDevelopment)) faults.push(`${at}.${key}: ${fault}`);
     try {
       const settings = settingsOf(agent, tableOf(document['configs']));

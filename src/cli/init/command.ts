@@ -25,6 +25,7 @@ import {
   choices,
   costsOfNewId,
   doubtAboutId,
+  firstId,
   type IdentityOptions,
   newAppId,
   notesOnOtherOutputs,
@@ -89,10 +90,12 @@ export async function init(given: string | undefined, options: InitOptions, io: 
     composeHash,
     target,
     { expected: published, previous },
-    { ...options, appId: chosenId },
+    { ...options, appId: chosenId ?? published.appId ?? firstId(succession) },
   );
-  const { warnings: ofAgent, holders } = checkAgentService(compose, target.isDevelopment);
-  if (!target.isDevelopment) checkProduction(compose, manifest.members, expected, settings.insecureUnmeasured);
+  const { warnings: ofAgent, holders } = checkAgentService(compose, manifest.members['runner'], target.isDevelopment);
+  const deployed = siteOf(previous, published) === 'production' ? previous : null;
+  if (!target.isDevelopment)
+    checkProduction(compose, manifest.members, expected, settings.insecureUnmeasured, deployed);
   const runningId = ownDevelopmentId(succession);
   if (runningId !== undefined && runningId !== expected.appId)
     ofExpected.push(`dstack dev runs this file under another id: add --app-id ${runningId} to use that one`);
@@ -107,24 +110,16 @@ export async function init(given: string | undefined, options: InitOptions, io: 
   const ofExpect = replaced.includes(join(folder, EXPECT)) ? memberChanges({ version: 1, ...published }, expected) : [];
   const changes = [...ofManifest.map((line) => [APP_COMPOSE, line]), ...ofExpect.map((line) => [EXPECT, line])];
   const costs = outdated === null ? [] : [...costsOfChange(outdated, manifest.members, target, folder)];
-  if (previous !== null && (chosenId ?? published.appId ?? target.appId) === undefined) {
-    const lost = `no ${EXPECT} gives the id of ${APP_COMPOSE}, and a new id gets other keys: if the application was deployed, restore that file or give --app-id`;
-    // Only `init` writes a lock, so the id was there once.
-    if (existsSync(join(folder, LOCK)) && !options.force)
-      throw new CommandError('REFUSED', `${lost}. Otherwise add --force; nothing was written`);
-    costs.push(lost);
-  }
   if (chosenId !== undefined) costs.push(...costsOfNewId(expected.appId, succession));
   const doubt = doubtAboutId(succession, options);
-  const needsForce = replaced.length > 0 && !options.force;
-  if (doubt !== null && (doubt.needsChoice || needsForce)) {
+  if (doubt !== null) {
     const refusal = `${doubt.reason}; nothing was written`;
     throw new CommandError(
       'REFUSED',
       [refusal, ...table(changes), ...costs, `${SAME_KEYS} Choose:`, ...choices(doubt, given, options)].join('\n'),
     );
   }
-  if (needsForce) {
+  if (replaced.length > 0 && !options.force) {
     const refusal = `${replaced.join(' and ')} would change; nothing was written. Add --force`;
     const keepsId = chosenId === undefined && published.appId !== undefined;
     const stays = keepsKeySource(previous, target)
@@ -135,9 +130,6 @@ export async function init(given: string | undefined, options: InitOptions, io: 
       [refusal, ...table(changes), ...costs, ...(keepsId ? [`${stays} ${IF_COPY}`] : [])].join('\n'),
     );
   }
-  const settle = `${SAME_KEYS} --force keeps the id, so settle this before you deploy:`;
-  const aboutId = doubt === null ? [] : [`${doubt.reason}.`, settle, ...choices(doubt, given, options)];
-  for (const [at, line] of aboutId.entries()) io.err(printable(at === 0 ? `warning: ${line}` : line));
 
   mkdirSync(folder, { recursive: true });
   if (outdated !== null && sealsDisk(outdated.keyProvider)) {
@@ -168,7 +160,6 @@ export async function init(given: string | undefined, options: InitOptions, io: 
   const advice = target.isDevelopment ? otherAgentAdvice(target.appId ?? expected.appId, file) : null;
   if (advice !== null) warnings.push(advice);
   for (const warning of warnings) io.err(printable(`warning: ${warning}`));
-  if (aboutId.length > 0) warnings.push(aboutId.join('\n'));
   const hasDotenv =
     manifest.allowedEnvs.length > 0 &&
     statSync(join(dirname(file), '.env'), { throwIfNoEntry: false })?.isFile() === true;

@@ -10,7 +10,8 @@ the KMS and OS image are those of \`dstack dev\` in $DSTACK_DEV_DIR, else those 
 That table also names where the application may run: platforms (default: ["tdx"]), or gcp_projects.
 For production it refuses code that the compose hash does not fix, such as an image without a digest.
 For gRPC, mutual TLS and tokens on a stock OS image, add the service that --print-agent prints.
-Where the files may be another application's, or go to production, choose --app-id or --new-id.
+A first version for production gets a random id. Where the files may be another application's,
+choose --app-id or --new-id; --force does not answer that question.
 
 Exit status: 0 done, 1 unfit for a machine or for production, a file would be overwritten or an id
 must be chosen, 2 unreadable or used wrongly.`;

@@ -4,7 +4,7 @@ import { hex } from '../../lib/encoding/hex.js';
 import { gpuCount } from '../verify/gpus.js';
 import type { Previous } from '../shared/project/manifest.js';
 import { platformFields, platformWarnings } from './platforms.js';
-import { EXPECT, firstAppId, plainHex } from '../shared/project/project.js';
+import { EXPECT, plainHex } from '../shared/project/project.js';
 import { isDevelopmentImage, isDevelopmentRoot, pinOf, siteOf } from '../shared/project/site.js';
 import { type Target } from './target.js';
 
@@ -29,7 +29,12 @@ export function basisOf(target: Target, { expected, previous }: Before, { force 
 }
 
 /** The content of the next `expect.json`, and what the user should know about it. */
-export function expectations(composeHash: string, target: Target, before: Before, options: ExpectOptions) {
+export function expectations(
+  composeHash: string,
+  target: Target,
+  before: Before,
+  options: ExpectOptions & { readonly appId: string },
+) {
   const { keepPrevious, osImage } = options;
   const { earlier, mayChange, places } = basisOf(target, before, options);
   const roots = earlier.kmsRoots?.map(plainHex) ?? [];
@@ -38,7 +43,7 @@ export function expectations(composeHash: string, target: Target, before: Before
     keepPrevious ? [...new Set([...others.map(plainHex), value])] : [value];
   const expected = {
     version: 1,
-    appId: plainHex(options.appId ?? before.expected.appId ?? target.appId ?? firstAppId(composeHash)),
+    appId: plainHex(options.appId),
     composeHashes: listed(composeHash, earlier.composeHashes),
     osImages: osImage.length > 0 ? osImage : (target.osImages ?? earlier.osImages),
     ...places,

@@ -11,15 +11,23 @@ import type { ComposeSource } from '../shared/compose/docker-compose.js';
 import type { ExpectOptions } from './expectations.js';
 import type { Previous } from '../shared/project/manifest.js';
 import { isMadeFrom, type Output } from '../shared/project/outputs.js';
-import { APP_COMPOSE, EXPECT, idInSalt, LOCK, plainHex, saltWith, SEALED_FILES } from '../shared/project/project.js';
+import {
+  APP_COMPOSE,
+  EXPECT,
+  firstAppId,
+  idInSalt,
+  LOCK,
+  plainHex,
+  saltWith,
+  SEALED_FILES,
+} from '../shared/project/project.js';
 import { resemblance } from '../shared/compose/resemblance.js';
 import { siteOf } from '../shared/project/site.js';
 import { type Target, type TargetOptions } from './target.js';
 import { listed } from '../shared/compose/warnings/application.js';
 
 // Decides whether a project keeps the id in its `expect.json` (docs/reference/application-settings.md, "The application id").
-// The id changes only by an option. A copy and an upgrade often look alike, and `--force` must go on upgrading, so it
-// is refused only where the files are plainly those of another application.
+// The id changes only by an option. Every doubt needs such an option, and a plain upgrade raises none.
 
 export interface IdentityOptions extends TargetOptions, ExpectOptions {
   readonly output?: string;
@@ -48,8 +56,6 @@ export interface Doubt {
   /** The id to keep. A folder without files has none. */
   readonly appId: string | undefined;
   readonly reason: string;
-  /** `--force` does not settle it. */
-  readonly needsChoice: boolean;
 }
 
 /** Null for a first version, a plain upgrade, and an id that the user has chosen. */
@@ -60,16 +66,22 @@ export function doubtAboutId(succession: Succession, options: IdentityOptions): 
   const given = saltedId(succession);
   if (given !== undefined && given !== appId) {
     const found = `${join(folder, EXPECT)} ${appId === undefined ? 'is missing' : `has ${appId}`}`;
-    return { appId: given, reason: `this application was given the id ${given}, but ${found}`, needsChoice: true };
+    return { appId: given, reason: `this application was given the id ${given}, but ${found}` };
   }
   const separated = given === undefined ? separatedOutput(succession) : undefined;
   if (separated !== undefined) {
     const own = appId === undefined ? 'is missing' : `still has ${appId}, which may be that of the project's original`;
     const reason = `${join(separated.folder, EXPECT)} was given an id of its own, but ${join(folder, EXPECT)} ${own}`;
-    return { appId, reason, needsChoice: true };
+    return { appId, reason };
   }
-  if (appId === undefined) return null;
-  const doubt = (reason: string, needsChoice = false): Doubt => ({ appId, reason, needsChoice });
+  const doubt = (reason: string): Doubt => ({ appId, reason });
+  const before = join(folder, APP_COMPOSE);
+  if (appId === undefined) {
+    const mayBeDeployed = previous !== null && !target.isDevelopment && siteOf(previous, published) !== 'development';
+    return mayBeDeployed
+      ? doubt(`no ${EXPECT} gives the id of ${before}, and a new id gets other keys, so restore that file if you can`)
+      : null;
+  }
   const lists = (hash: string): boolean => published.composeHashes?.map(plainHex).includes(hash) === true;
   const isOfDevelopment = siteOf(previous, published) === 'development';
   const holder = isOfDevelopment ? originalOf(appId, succession) : null;
@@ -78,17 +90,17 @@ export function doubtAboutId(succession: Succession, options: IdentityOptions): 
   if (isKnown && holder === null) return null;
 
   const { kind, gone } = previous?.compose ? resemblance(previous.compose, compose) : { kind: 'unknown', gone: [] };
-  const before = join(folder, APP_COMPOSE);
-  if (kind === 'unrelated') return doubt(`${before} describes another application, with ${listed(gone)}`, true);
-  if (holder !== null)
-    return doubt(`dstack dev gave the id in ${EXPECT} to ${holder}`, kind === 'renamed' && !target.isDevelopment);
+  if (kind === 'unrelated') return doubt(`${before} describes another application, with ${listed(gone)}`);
+  if (holder !== null) return doubt(`dstack dev gave the id in ${EXPECT} to ${holder}`);
   if (isOfDevelopment && !target.isDevelopment)
     return doubt(`the id in ${EXPECT} was made for dstack dev, and every copy of this folder has it too`);
   if (kind === 'renamed') return doubt(`${before} has ${listed(gone)}, and ${file} does not`);
   if (kind === 'unknown') return doubt(`no Compose file in ${before} shows which application ${EXPECT} describes`);
   // The names in the previous file say nothing about an id that came from elsewhere.
   if (previous !== null && !lists(hex(sha256(previous.bytes))))
-    return doubt(`${EXPECT} does not list ${before}, so it may be that of another application`);
+    return doubt(
+      `${EXPECT} does not list ${before}. Unless that file was edited by hand, the id may be that of another application`,
+    );
   return null;
 }
 
@@ -118,6 +130,15 @@ function sameCommand(
     ...option('--output', output),
     '--force',
   ];
+}
+
+/**
+ * The id of a folder without one. Where a KMS derives keys from it, it is random, because two projects may begin with the
+ * same files. Any other machine takes the start of its compose hash unless its host names an id.
+ */
+export function firstId({ target, composeHash }: Succession): string {
+  if (target.appId !== undefined) return target.appId;
+  return target.isDevelopment || target.kmsRoot === null ? firstAppId(composeHash) : hex(randomBytes(20));
 }
 
 /** The id for `--new-id`. It does not follow from the compose hash, which two untouched copies share. */
@@ -223,5 +244,5 @@ export function* notesOnOtherOutputs(
   const isFirstVersion = previous === null && published.appId === undefined && !target.isDevelopment;
   if (!isFirstVersion || options.newId === true || options.appId !== undefined) return;
   if (others.some((other) => other.appId !== appId && isMadeFrom(other, compose)))
-    yield `${folder} had no ${EXPECT}, so this is taken for a first version, whose id follows from its content. If the application is deployed already, add --force and --app-id with the id that the VMM or the policy shows for it`;
+    yield `${folder} had no ${EXPECT}, so this is taken for a first version, and gets an id of its own. If the application is deployed already, add --force and --app-id with the id that the VMM or the policy shows for it`;
 }

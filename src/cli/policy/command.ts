@@ -47,8 +47,7 @@ export async function allow(file: string | undefined, options: PolicyOptions): P
   const notices = new Set<string>();
   const notes: string[] = [];
   const note = (line: string): void => void notes.push(`Note: ${line}.`);
-  const alert = (line: string): void => void notices.add(`Warning: ${line}.`);
-  const appId = options.appId ?? (file === undefined ? undefined : appIdOf(file, readAppCompose(file), note, alert));
+  const appId = options.appId ?? (file === undefined ? undefined : appIdOf(file, readAppCompose(file), note));
   const given = rulesOfOptions(options);
   const needsApp = hash !== undefined || devices.length > 0 || namesPlatforms(given);
   if (appId === undefined && needsApp) throw usage('--app-id is missing');

@@ -44,9 +44,8 @@ it('copies of the example share keys only by decision', { timeout: 240_000 }, as
   const shared = await type(`dstack dev --dir system ${BOTH} -- true`);
   expect(shared).toMatch(/^0 .*warning: \S+mail\S+ and \S+pay\S+ have one application id.*mail has its keys/s);
   writeFileSync(join(home, 'policy.json'), '{}');
-  expect(await type('dstack policy allow pay/app-compose.json --policy policy.json')).toMatch(/^0 /);
   const second = await type('dstack policy allow mail/app-compose.json --policy policy.json');
-  expect(second).toMatch(/^0 .*Warning: mail .* and pay .* have one application id/s);
+  expect(second).toMatch(/^1 dstack: mail .* and (hello|pay) .* have one application id/s);
 
   expect(await type(`${commandWith('--new-id', second)} ${PRODUCTION}`, 'mail')).toMatch(/^0 /);
   expect(await type(commandWith('--new-id', refusals[0] ?? ''), 'pay')).toMatch(/^0 /);

@@ -53,7 +53,7 @@ it('seals for the system that the file pins, and says what the host needs', { ti
   expect(dstack('run --sealed-env .encrypted-env printenv B').stdout).toHaveLength(131_070);
 
   // The image of the real system gives its files away where that system is unknown.
-  await p.init({ osImage, rootCa: newRoot(), force: true, keepPrevious: true });
+  await p.init({ osImage, rootCa: newRoot(), force: true, keepPrevious: true, appId: p.expected().appId });
   expect(p.expected().kmsRoots).toHaveLength(1);
   expect(dstack('env seal')).toMatchObject({
     status: 1,

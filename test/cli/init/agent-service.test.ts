@@ -29,6 +29,17 @@ const withSettings = (content: string, target = '/etc/dstack/dstack.toml'): Chan
   top: { configs: { agent: { content } } },
 });
 
+it('refuses the agent under another runner than Docker Compose', async () => {
+  const p = await application();
+  await p.init(production);
+  p.write('app-compose.json', JSON.stringify({ ...p.members(), runner: 'nerdctl-compose', manifest_version: '3' }));
+  const upgrade = () => p.init({ ...production, force: true, appId: p.expected().appId });
+  await expect(upgrade()).rejects.toThrow('runner in app-compose.json: only Docker Compose');
+  p.write('app-compose.json', JSON.stringify({ ...p.members(), runner: undefined }));
+  await upgrade();
+  expect(p.members()['runner']).toBe('docker-compose');
+});
+
 const CHALLENGE = '[[sockets]]\naddress = "unix:/run/own/dstack.sock"\nmethods = ["challenge"]\n';
 const OWN = { volumes: ['own:/run/dstack:ro'] };
 const TOKEN = '[[identity.tokens]]\naudience = "a"\nfile = "/run/own/token"\n';

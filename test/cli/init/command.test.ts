@@ -91,7 +91,7 @@ it('does not give an upgraded application a new id in silence', async () => {
   expect([idOfFile(), warn.mock.calls]).toEqual([appId, []]);
   for (const name of ['expect.json', 'dstack-app.lock']) rmSync(p.at(name));
   expect([idOfFile() === appId, warn.mock.calls]).toEqual([false, [[expect.stringContaining('a first version')]]]);
-  expect((await p.init(production)).warnings).toEqual([expect.stringContaining('a new id gets other keys')]);
+  await expect(p.init(production)).rejects.toThrow('a new id gets other keys');
 });
 
 it('knows development files in a shell that does not see their system', async () => {
@@ -99,7 +99,7 @@ it('knows development files in a shell that does not see their system', async ()
   p.enterDevelopment(DEV_IMAGE);
   await p.init({ osImage: [OS_IMAGE] });
   vi.stubEnv('DSTACK_DEV_DIR', '');
-  await p.init({ ...production, keepPrevious: true });
+  await p.init({ ...production, keepPrevious: true, appId: p.expected().appId });
   expect(p.expected()).toMatchObject({ kmsRoots: [rootCa], composeHashes: [expect.any(String)] });
 });
 
@@ -221,7 +221,10 @@ describe('an upgrade', () => {
       JSON.stringify({ ...p.members(), ...edits, features: null, allowed_envs: ['MINE', ...NAMES] }, null, 2),
     );
     p.write('compose.yaml', COMPOSE.replace('TOKEN, ', ''));
-    expect((await p.init(production)).kept.toSorted()).toEqual(['MINE', ...Object.keys(edits)]);
+    expect((await p.init({ ...production, appId: p.expected().appId })).kept.toSorted()).toEqual([
+      'MINE',
+      ...Object.keys(edits),
+    ]);
     p.write('dstack-app.toml', 'public_logs = true\nallowed_envs = ["SET"]');
     await p.init(production);
     expect(p.members()).toMatchObject({
@@ -254,7 +257,7 @@ describe('development and production', () => {
     const { appId } = p.expected();
     if (!isKnown) vi.stubEnv('DSTACK_DEV_DIR', '');
     await expect(p.init({ rootCa, force: true })).rejects.toThrow('would name no OS image');
-    const { warnings } = await p.init({ ...production, keepPrevious: true });
+    const { warnings } = await p.init({ ...production, keepPrevious: true, appId });
     expect(p.expected()).toEqual({
       appId,
       composeHashes: [sha256(p.read('app-compose.json'))],
@@ -304,7 +307,7 @@ describe('development and production', () => {
         swap_size: 1,
       });
       expect(readComposeFile(p.at('compose.yaml'), () => devRoot).text).toBe(p.read('dev/app-compose.json'));
-      await p.init({ force: true, production: true });
+      await p.init({ force: true, production: true, appId: p.expected().appId });
       expect(p.expected()).toMatchObject({ kmsRoots: [rootCa], osImages: [image] });
     },
   );

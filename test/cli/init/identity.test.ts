@@ -94,19 +94,22 @@ describe.each<Site>(['development', 'production'])('a copy of %s files', (site) 
     ['only the service renamed', composeOf({ pay: 'example.com/hello:1' }), []],
     ['only the image renamed', composeOf({ hello: 'example.com/pay:1' }), []],
     ['no app-compose.json', PAY, ['app-compose.json']],
-  ])('with %s may be an upgrade: it asks, and --force keeps the id with a warning', async (_name, compose, without) => {
+  ])('with %s may be an upgrade: it asks, also with --force', async (_name, compose, without) => {
     const copy = await copyOfHello(site, compose, without);
-    await expect(copy.init(production)).rejects.toThrow(BOTH_COMMANDS);
-    expect(aboutId(await copy.init(forced))).toEqual([expect.stringMatching(BOTH_COMMANDS)]);
-    expect(copy.expected().appId).toBe(copy.appId);
+    for (const options of [production, forced]) await expect(copy.init(options)).rejects.toThrow(BOTH_COMMANDS);
+    expect(copy.read('expect.json')).toBe(copy.hello.read('expect.json'));
+    expect([aboutId(await copy.init({ ...forced, appId: copy.appId })), copy.expected().appId]).toEqual([
+      [],
+      copy.appId,
+    ]);
   });
 });
 
-it('gives a development id to production only by choice, or with a warning for a pipeline', async () => {
+it('gives a development id to production only by choice', async () => {
   const checkout = await copyOfHello('development', HELLO);
   await expect(checkout.init(production)).rejects.toThrow(BOTH_COMMANDS);
-  expect(aboutId(await checkout.init(forced))).toEqual([expect.stringContaining('was made for dstack dev')]);
-  expect(checkout.expected().appId).toBe(checkout.appId);
+  await expect(checkout.init(forced)).rejects.toThrow('was made for dstack dev');
+  await checkout.init({ ...forced, appId: checkout.appId });
   // Production runs under that id now.
   checkout.write('compose.yaml', HELLO.replace(':1', ':2'));
   expect([aboutId(await checkout.init(forced)), checkout.expected().appId]).toEqual([[], checkout.appId]);
@@ -131,12 +134,32 @@ it.each([
   expect([aboutId(await checkout.init(forced)), checkout.expected().appId]).toEqual([[], checkout.appId]);
 });
 
-it('separates untouched copies with --new-id, and says what the old id alone opens', async () => {
+it('gives two projects that begin alike an id each, which then stays', async () => {
   const [a, b] = [await project({ 'compose.yaml': HELLO }), await project({ 'compose.yaml': HELLO })];
   for (const p of [a, b]) await p.init(production);
   const { appId } = a.expected();
-  // A pipeline that keeps no files relies on this.
-  expect(b.expected().appId).toBe(appId);
+  expect([b.expected().appId === appId, b.read('app-compose.json')]).toEqual([false, a.read('app-compose.json')]);
+  expect([(await a.init(production)).written, a.expected().appId]).toEqual([[], appId]);
+});
+
+it('gives a machine without a KMS the id that it has by default', async () => {
+  const p = await project({ 'compose.yaml': HELLO, 'dstack-app.toml': 'key_provider = "tpm"' });
+  await p.init({ osImage: production.osImage });
+  expect(p.expected().appId).toBe(hex(sha256(p.read('app-compose.json'))).slice(0, 40));
+});
+
+it.each([[[]], [['dstack-app.lock']]])(
+  'asks for the id if expect.json is lost, and also %j',
+  async (more: string[]) => {
+    const copy = await copyOfHello('production', HELLO, ['expect.json', ...more]);
+    await expect(copy.init(forced)).rejects.toThrow(/no expect.json gives the id.*--new-id`.*--app-id <that id>`$/s);
+    expect(copy.has('expect.json')).toBe(false);
+  },
+);
+
+it('separates untouched copies with --new-id, and says what the old id alone opens', async () => {
+  const b = await copyOfHello('production', HELLO);
+  const { hello: a, appId } = b;
   a.write('.sealed-env', '');
   await expect(a.init({ ...production, newId: true })).rejects.toThrow(`opens only with --app-id ${appId}`);
   expect(aboutId(await a.init({ ...forced, newId: true }))).toEqual([
@@ -157,17 +180,14 @@ describe('where dstack dev has run the original', () => {
     return copy;
   }
 
-  it('one changed name keeps its id out of production, until the original is gone', async () => {
+  it('one changed name keeps its id out of production', async () => {
     const copy = await besideOriginal(composeOf({ hello: 'example.com/pay:1' }));
     await expect(copy.init(forced)).rejects.toThrow(`gave the id in expect.json to ${copy.hello.at('compose.yaml')}`);
-    rmSync(copy.hello.at('compose.yaml'));
-    await copy.init(forced);
-    expect(copy.expected().appId).toBe(copy.appId);
   });
 
   it('a second checkout is told of the original', async () => {
     const copy = await besideOriginal(HELLO);
-    expect(aboutId(await copy.init(forced))).toEqual([expect.stringContaining(copy.hello.at('compose.yaml'))]);
+    await expect(copy.init(forced)).rejects.toThrow(copy.hello.at('compose.yaml'));
   });
 
   it('the original may become anything that dstack dev has run under its id', async () => {
@@ -185,9 +205,7 @@ it("tells of the original's id when an older expect.json brings it back", async 
   await copy.init({ ...forced, appId: '22'.repeat(20) });
   copy.write('expect.json', copy.hello.read('expect.json'));
   await expect(copy.init(production)).rejects.toThrow(BOTH_COMMANDS);
-  expect(aboutId(await copy.init(forced)).join()).toMatch(
-    /expect.json does not list .* may be that of another application/,
-  );
+  await expect(copy.init(forced)).rejects.toThrow(/expect.json does not list .* may be that of another application/);
 });
 
 it.each(['expect.json', 'app-compose.json', 'dstack-app.lock'])(

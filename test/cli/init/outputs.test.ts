@@ -27,16 +27,14 @@ it.each([
   ['prod', '.'],
   ['prod', 'stage'],
   ['deploy/prod', 'deploy/stage'],
-])('--new-id for %s makes every command speak of %s, and of its own id', async (first, other) => {
+])('--new-id for %s makes every command stop at %s, and of its own id', async (first, other) => {
   const copy = await copyWith(first, other);
   expect(await copy.init(first, { newId: true })).toContain(
     `${copy.at(`${other}/expect.json`)} keeps the id ${DEPLOYED}`,
   );
   await expect(copy.init(other)).rejects.toThrow(new RegExp(`--new-id\`\\n.*--app-id ${DEPLOYED}\`$`));
   const file = copy.at(`${other}/app-compose.json`);
-  const warnings: string[] = [];
-  expect(appIdOf(file, readAppCompose(file), (line) => warnings.push(line))).toBe(DEPLOYED);
-  expect(warnings).toEqual([expect.stringContaining(`still has ${DEPLOYED}`)]);
+  expect(() => appIdOf(file, readAppCompose(file), expect.unreachable)).toThrow(`still has ${DEPLOYED}`);
 
   copy.write('policy.json', '{}');
   const allowed = await dstack(['policy', 'allow', file, '--policy', copy.at('policy.json'), '--dry-run', '--json']);
@@ -86,7 +84,7 @@ it('asks about an emptied folder, and offers no id of another one', async () => 
   await expect(copy.init('prod')).rejects.toThrow(/--app-id <that id>`$/);
 });
 
-it('warns a released pipeline that an emptied folder does not upgrade the other one', async () => {
+it('says that an emptied folder does not upgrade the other one', async () => {
   const copy = await copyWith('.');
   copy.write('compose.yaml', composeOf('hello', 2));
   const said = await copy.init('prod');

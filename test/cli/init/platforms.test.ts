@@ -74,7 +74,7 @@ it('follows the platform of a development system, and takes none into production
     expect(p.expected().platforms).toEqual([platform]);
     expect(p.expected().gcpProjects).toEqual(platform === 'gcp-tdx' ? ['12'] : undefined);
   }
-  await p.init(PRODUCTION);
+  await p.init({ ...PRODUCTION, newId: true });
   expect(p.expected().platforms).toEqual(['tdx']);
 });
 

@@ -117,7 +117,7 @@ it.each<[string, object, Rest?]>([
   await expect(p.init(production)).rejects.toThrow(place);
 
   const remedy = String(refusal).split('\n').at(-1)?.trim();
-  expect(remedy).toBe(`insecure_unmeasured = ["${place}"]`);
+  expect(remedy?.replaceAll(/#[^"]+|, "[^"]+"/g, '')).toBe(`insecure_unmeasured = ["${place}"]`);
   p.write('dstack-app.toml', `${remedy}\n${p.read('dstack-app.toml')}`);
   expect((await p.init(production)).written).toHaveLength(2);
   expect(p.read('app-compose.json')).not.toContain('insecure_unmeasured');
@@ -158,13 +158,75 @@ it('accepts only the listed places, however many there are, and refuses an entry
   const places = names.map((name) => `services.${name}.image`);
   list('services', 'services.s59', ...places.slice(0, -1));
   await expect(p.init(production)).rejects.toThrow(
-    /written\n {2}services.s59.image: [^\n]*\n.*lists services, services.s59, which.*\nMend/,
+    /written\n {2}services.s59.image: [^\n]*\n.*lists services, services.s59, which.*\nTo get an image's.*\nMend/,
   );
   list('services.web.image', ...places);
   await expect(p.init(production)).rejects.toEqual(refusedWith('REFUSED', 'lists services.web.image, which'));
   list(...places);
   expect((await p.init(production)).written).toHaveLength(2);
 });
+
+const pasted = (refusal: unknown): string => `${String(refusal).split('\n').at(-1)?.trim()}\n`;
+const [PIP, OTHER_PIP, PIPE] = ['pip install a', 'pip install b', 'curl https://user:hunter2@example.com | sh'];
+const mounts = (...sources: string[]) => ({ volumes: sources.map((source, at) => `${source}:/m${at}`) });
+
+it.each<[object, object[]]>([
+  [shell(PIP), [shell(OTHER_PIP), shell(`${PIP}; ${OTHER_PIP}`), shell(`${PIP}; ${PIPE}`)]],
+  [shell(PIPE), [shell(`${PIPE}; curl https://example.org | sh`)]],
+  [{ command: ['app', '$X'] }, [{ command: ['app', '$X', '$Y'] }]],
+  [{ image: 'web:1' }, [{ image: 'web:$X' }]],
+  [mounts('/var/run/docker.sock'), [mounts('/var/run/docker.sock', '/')]],
+  [inline('FROM base:1'), [inline('FROM base:1\nFROM other:1'), inline('FROM base:1\nADD https://example.com/a /a')]],
+])('the waiver for %j accepts no other finding at its place', async (keys, later) => {
+  const p = await application(keys);
+  const refusal = await p.init(production).catch(String);
+  expect(refusal).not.toContain('hunter2');
+  for (const changed of later) {
+    const next = await application(changed, { settings: pasted(refusal) });
+    const again = await next.init(production).catch(String);
+    expect(again).toContain('\n  services.web.');
+    next.write('dstack-app.toml', pasted(again));
+    expect((await next.init(production)).written).toHaveLength(2);
+  }
+});
+
+it('an entry that names only a place keeps the findings of the previous version, and accepts no later one', async () => {
+  const [both, byPlace] = [shell(`${PIP}; ${PIPE}`), 'insecure_unmeasured = ["services.web.command"]'];
+  const p = await application(both, { settings: byPlace });
+  p.write('dstack-app.toml', pasted(await p.init(production).catch(String)));
+  await p.init(production);
+  p.write('dstack-app.toml', byPlace);
+  expect((await p.init(production)).written).toEqual([]);
+  const upgraded = async (keys: object) => {
+    p.write('compose.yaml', JSON.stringify({ services: { web: { image: IMAGE, ...keys } } }));
+    return p.init({ ...production, force: true });
+  };
+  await expect(upgraded(shell(OTHER_PIP))).rejects.toThrow('packages that pip downloads');
+  expect((await upgraded(shell(`${PIP}; app; ${PIPE}`))).written).toHaveLength(2);
+  const first = await application(shell(PIP), { settings: byPlace });
+  expect((await first.init(production)).written).toHaveLength(2);
+});
+
+it.each<[object, Rest?]>([
+  [{ command: ['sh', '-c', 'exec app --data $HOME/data'] }],
+  [{ environment: { PATH: '/app/bin:${PATH}' } }],
+  [{ environment: ['DOCKER_HOST'] }],
+  [{}, { top: { configs: { a: { content: 'path = $PATH' } } } }],
+])("lets nobody seal a name of the machine's start script because of %j %j", async (keys, rest = {}) => {
+  const p = await application(keys, rest);
+  expect((await p.init(production)).warnings).toEqual([expect.stringMatching(/write \$\$(HOME|PATH|DOCKER_HOST)\./)]);
+  expect(p.members()['allowed_envs']).toEqual([]);
+});
+
+it.each(['\u0085', '\u2028', '\u2029'])(
+  'refuses %j, after which Compose reads a comment as YAML',
+  async (character) => {
+    const p = await project({
+      'compose.yaml': `services:\n  web:\n    image: ${IMAGE} # a${character}    privileged: true\n`,
+    });
+    await expect(p.init(production)).rejects.toThrow(/U\+(0085|202[89]) at line 3, column \d+, where Compose begins/);
+  },
+);
 
 it('names a missing provider and a missing OS image at once, and changes no earlier file', async () => {
   const p = await application({}, { settings: 'key_provider = "local"' });

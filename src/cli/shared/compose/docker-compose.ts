@@ -1,6 +1,6 @@
 import { isVariableName } from '../../../lib/crypto/sealed-env/variables.js';
 import { readJson } from '../../../lib/encoding/json.js';
-import { decodeText } from '../../../lib/encoding/text.js';
+import { decodeText, positionIn } from '../../../lib/encoding/text.js';
 import { FormatError, tryRead } from '../../../lib/errors/format-error.js';
 import { AGENT_SERVICE } from './agent-service.js';
 import { type Services, servicesOf } from './extends.js';
@@ -40,6 +40,7 @@ export function composeInside(appCompose: string): ComposeSource | null {
 function readComposeSource(bytes: Uint8Array, judge?: typeof validate): ComposeSource {
   if (bytes.length > MAX_BYTES) throw new FormatError(`is larger than ${MAX_BYTES / 1024} KiB`);
   const text = decodeText(bytes).replaceAll(/\r\n?/g, '\n');
+  if (judge !== undefined) refuseOtherLineEnds(text);
   const document = tableOf(readYaml(text));
   const services = servicesOf(document);
   // A misspelt `services` gets the better message there.
@@ -48,6 +49,16 @@ function readComposeSource(bytes: Uint8Array, judge?: typeof validate): ComposeS
   if (first === undefined) throw new FormatError('is no Docker Compose file: it has no services');
   const name = typeof document['name'] === 'string' ? document['name'] : first;
   return { text, document, services, name, variables: variablesOf(document) };
+}
+
+/** Compose's reader follows YAML 1.1, where these end a line. Ours would take the next line for the rest of a comment. */
+function refuseOtherLineEnds(text: string): void {
+  const at = text.search(/[\u0085\u2028\u2029]/);
+  if (at === -1) return;
+  const code = text.charCodeAt(at).toString(16).padStart(4, '0');
+  throw new FormatError(
+    `has the invisible character U+${code} at ${positionIn(text, at)}, where Compose begins a new line. Remove it, or write \\u${code} between double quotes`,
+  );
 }
 
 function variablesOf(document: Table): string[] {

@@ -6,6 +6,8 @@ export interface Word {
   readonly variables: { readonly name: string; readonly isQuoted: boolean }[];
   /** These commands make a part of it, as in `$(…)`. */
   substitutions?: Command[][];
+  /** The word assigns an array, in which a value without quotes becomes several elements. */
+  isSplit?: boolean;
   /** The word is the target of this operator, such as `>>`. */
   redirection?: string;
 }
@@ -106,6 +108,8 @@ class ShellReader {
         for (const variable of variables) word.variables.push(variable);
         word.text += '\0';
       } else if (this.#take(/"/y)) isQuoted = !isQuoted;
+      else if (!isQuoted && depth < MAX_DEPTH && this.#script[this.#at] === '(' && /^\w+\+?=$/.test(word.text))
+        this.#array(word, depth + 1);
       else {
         const found = this.#take(isQuoted ? /\\([$`"\\])|./sy : /\\(.)|'([^']*)'?|[^ \t\n;&|()<>]/sy);
         if (found === null) break;
@@ -113,6 +117,21 @@ class ShellReader {
       }
     }
     return word;
+  }
+
+  /** Reads the `(…)` of an assignment, whose words are values and no command. */
+  #array(assignment: Word, depth: number): void {
+    this.#at++;
+    while (this.#at < this.#script.length && !this.#take(/\)/y)) {
+      if (this.#take(/[\s;&|(]+|[<>](?!\()|\\\n|#.*/y)) continue;
+      const { text, variables, substitutions } = this.#word(')', depth);
+      // An index evaluates a value.
+      if (text.startsWith('[')) this.#evaluates(variables.map(({ name }) => name).join(' '));
+      assignment.text += `${text} `;
+      for (const variable of variables) assignment.variables.push(variable);
+      for (const list of substitutions ?? []) (assignment.substitutions ??= []).push(list);
+      if (variables.some(({ isQuoted }) => !isQuoted)) assignment.isSplit = true;
+    }
   }
 
   /** The variables that the expansion at this place depends on; null if there is none here. */

@@ -9,20 +9,17 @@ import { tryRead } from '../../../lib/errors/format-error.js';
 import { EXPECT, firstAppId, idInSalt, LOCK, plainHex, readExpectIn } from './project.js';
 import { holdsDevelopmentFiles, separatedFolder } from './surroundings.js';
 
-type Warn = (line: string) => void;
-
 /**
  * The id that `expect.json` beside a compose file gives it; without that file, the id of a first version.
  * @param note told of a guess at a first version
- * @param warn told if the id may be that of another project
  * @throws CommandError if `expect.json` may be of another application, or was there once
  */
-export function appIdOf(path: string, { hash, text }: AppCompose, note: Warn, warn = note): string {
+export function appIdOf(path: string, { hash, text }: AppCompose, note: (line: string) => void): string {
   const folder = dirname(path);
   const expected = readExpectIn(folder);
   const appId = expected.appId === undefined ? firstAppId(hex(hash)) : plainHex(expected.appId);
   // Development files repeat the salt of the production files beside their Compose file, under an id of their own.
-  if (!holdsDevelopmentFiles(folder)) checkChoice(path, text, appId, warn);
+  if (!holdsDevelopmentFiles(folder)) checkChoice(path, text, appId);
 
   if (expected.appId === undefined) {
     const missing = `no ${EXPECT} beside ${path} gives the application id`;
@@ -38,7 +35,7 @@ export function appIdOf(path: string, { hash, text }: AppCompose, note: Warn, wa
 }
 
 /** Neither a restored `expect.json` nor an output folder that came with a copy may undo `--new-id`. */
-function checkChoice(path: string, text: string, appId: string, warn: Warn): void {
+function checkChoice(path: string, text: string, appId: string): void {
   const chosen = idInSalt(Object(tryRead(() => readJson(text, () => undefined))).salt);
   if (chosen === appId) return;
   if (chosen !== undefined)
@@ -48,7 +45,8 @@ function checkChoice(path: string, text: string, appId: string, warn: Warn): voi
     );
   const separated = separatedFolder(path, text);
   if (separated !== undefined)
-    warn(
+    throw new CommandError(
+      'REFUSED',
       `${join(separated, EXPECT)} got a new id, but ${path} still has ${appId}, which may be that of the project's original: run \`dstack init\` for that folder, and choose`,
     );
 }

@@ -13,6 +13,7 @@ import { readWholeFileSync } from '../../../lib/files/read-file.js';
 import { MAX_COMPOSE_BYTES } from '../../../guest-agent/app-compose.js';
 import { readNamed } from '../../run-command.js';
 import { composeInside, type ComposeSource } from '../compose/docker-compose.js';
+import { CHOOSES_START } from '../compose/warnings/special-variables.js';
 import { APP_COMPOSE, LOCK } from './project.js';
 import type { Settings } from './settings.js';
 
@@ -97,9 +98,11 @@ export function makeManifest(
   const { allowed_envs: extraNames = [], unsafe_allow_disk_migration: migrates, ...set } = settings;
   const decided = { ...set, ...keyMembers(keys), ...(salt === undefined ? {} : { salt }) };
   const edits = previous === null ? [] : editedMembers(previous, keys).filter(([key]) => !(key in decided));
-  const named = new Set([...compose.variables, ...extraNames]);
+  // Whoever may seal one of these chooses the machine's code, so only a setting allows them.
+  const variables = compose.variables.filter((name) => !CHOOSES_START.test(name));
+  const named = new Set([...variables, ...extraNames]);
   const keptNames = previous === null ? [] : editedNames(previous).filter((name) => !named.has(name));
-  const allowedEnvs = mergedEntries(compose.variables, [...extraNames, ...keptNames], previous);
+  const allowedEnvs = mergedEntries(variables, [...extraNames, ...keptNames], previous);
   const members = withDiskMigration(
     { ...derivedMembers(compose), ...Object.fromEntries(edits), ...decided, allowed_envs: allowedEnvs },
     migrates,

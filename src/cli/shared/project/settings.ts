@@ -71,7 +71,7 @@ export interface Settings {
   /** For `app-compose.json`, under their names there, or in its `requirements`. `pre_launch_script` is the script's text. */
   readonly members: z.infer<typeof members>;
   readonly production: z.infer<typeof production>;
-  /** `dstack init` accepts unmeasured code at these places for production too. */
+  /** `dstack init` accepts these findings of unmeasured code for production too. */
   readonly insecureUnmeasured: readonly string[];
   /** Path of the pre-launch script. */
   readonly scriptFile?: string | undefined;

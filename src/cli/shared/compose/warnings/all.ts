@@ -25,7 +25,7 @@ const KINDS: readonly ((application: Application) => Iterable<Finding>)[] = [
 ];
 const MAX_OF_A_KIND = 25;
 
-type Compose = Pick<Application, 'document' | 'services'>;
+type Compose = Pick<Application, 'document' | 'services' | 'variables'>;
 
 /**
  * What the compose hash does not fix, and what will not work on a machine (docs/reference/application-settings.md).
@@ -44,7 +44,7 @@ export function unmeasuredCodeOf(compose: Compose, members: Table): UnmeasuredCo
   return findingsOf(compose, members).flatMap((ofKind) => ofKind.filter((finding) => typeof finding !== 'string'));
 }
 
-function findingsOf({ document, services }: Compose, members: Table): Finding[][] {
+function findingsOf({ document, services, variables }: Compose, members: Table): Finding[][] {
   const entries = textsOf(members['allowed_envs']);
   const scripts = ['init_script', 'pre_launch_script'].flatMap((key) =>
     textsOf(members[key]).map((text) => [key, text] as const),
@@ -52,6 +52,7 @@ function findingsOf({ document, services }: Compose, members: Table): Finding[][
   const application: Application = {
     document,
     services,
+    variables,
     allowed: new Set(allowedNames(entries)),
     entries,
     script: scripts.map(([, text]) => text).join('\n'),

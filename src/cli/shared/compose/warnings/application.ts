@@ -5,6 +5,8 @@ import { shortened, type Table } from '../tree.js';
 export interface Application {
   readonly document: Table;
   readonly services: Services;
+  /** Those that Compose takes from its environment. */
+  readonly variables: readonly string[];
   /** `allowed_envs`: what anybody can seal. */
   readonly allowed: ReadonlySet<string>;
   /** The same as it is written, with rules for values. */
@@ -19,9 +21,12 @@ export interface Application {
 
 /** At this place, the host or another party can certainly choose code that the compose hash does not fix. */
 export interface UnmeasuredCode {
-  /** `insecure_unmeasured` takes this name, such as `services.web.image`. */
+  /** Such as `services.web.image`. */
   readonly place: string;
+  /** Tells this finding from others at that place. Users' files store it in `insecure_unmeasured`, so it must not change. */
+  readonly subject?: string;
   readonly cause: string;
+  readonly lacksDigest?: true;
 }
 
 /** A text is a warning. Where it is about unmeasured code, each such place follows or precedes it. */

@@ -1,16 +1,20 @@
 // Follows content that is not measured through shell commands: through pipes, variables and files, to where it is run.
 import { posix } from 'node:path';
+import { sha256 } from '../../../../lib/crypto/sha256.js';
+import { hex } from '../../../../lib/encoding/hex.js';
 import { type Command, literalCommand, readShell, type Word } from '../shell.js';
 import {
   type Call,
   codeOf,
   copiesOf,
+  downloaderIn,
   downloadsOf,
   followsBranch,
   maySaveInput,
-  registryCodeOf,
+  printsNoResponse,
 } from './known-programs.js';
-import { callOf, nameOf, SHELL } from './shell-programs.js';
+import { registryCodeOf } from './packages.js';
+import { callOf, INTERPRETER, nameOf, SHELL, STARTS_NOTHING } from './shell-programs.js';
 import { LOADS_CODE } from './special-variables.js';
 
 /** This content is not measured. */
@@ -18,6 +22,8 @@ export interface Origin {
   /** The content comes in at this place. Without one, it is the machine's, and the place is where it is run. */
   readonly place?: string;
   readonly name: string;
+  /** As in `UnmeasuredCode`. */
+  readonly subject: string;
   /** It is from a server that is no service of the application. */
   readonly isDownload?: boolean;
 }
@@ -48,7 +54,13 @@ const UNKNOWN_FILE = '/\0\0';
 const [MAX_DEPTH, MAX_LEVELS, MAX_TEXT] = [4, 24, 1024];
 
 /** `ShellUses` reports a sealed value that is run directly, so this one counts only once it is in a file. */
-const SEALED: Origin = { name: 'a sealed value' };
+const SEALED: Origin = { name: 'a sealed value', subject: '' };
+
+/** Tells a command from the others at its place. It is a hash, because a command may hold a password. */
+const subjectOf = (words: readonly string[]): string =>
+  `${/\w[\w.-]{0,31}/.exec(words[0] ?? '')?.[0] ?? 'command'}-${hex(sha256(JSON.stringify(words))).slice(0, 8)}`;
+
+const isInterpreted = (program = ''): boolean => INTERPRETER.test(posix.basename(program));
 
 /** One instance stands for one file system: that of the machine, or that of a container. */
 export class ContentFlow {
@@ -174,13 +186,13 @@ export class ContentFlow {
     const [path = '', ...operands] = call.map((word) => this.#textOf(word));
     const known: Call = [posix.basename(path), ...operands];
     this.#examineCode(call, expanded, input, documents);
-    // Any program may start another one, as in `wait-for db -- node a.js` and `su app -c …`.
+    // Any program may start another one, as in `wait-for db -- node a.js` and `retry sh -c …`.
     const next = call.findIndex(
       (word, at) =>
         at > 0 &&
         (call[at - 1]?.text === '--' || (SHELL.test(nameOf(word)) && /^-\w*c$/.test(call[at + 1]?.text ?? ''))),
     );
-    if (next !== -1 && !/^(rm|cp|mv|cat|ls|chmod|chown|mkdir|test|grep)$/.test(known[0]))
+    if (next !== -1 && !STARTS_NOTHING.test(known[0]))
       this.#examineCode(callOf(call.slice(next)).call, expanded, undefined, []);
 
     const named = /^(echo|printf)$/.test(known[0]) ? [] : operands.filter((text) => !text.startsWith('-'));
@@ -197,17 +209,27 @@ export class ContentFlow {
     if (known[0] === 'for') this.assign(this.#place, operands[0] ?? '', operands[2] ?? '', read);
     if (known[0] === 'read') for (const name of named) this.assign(this.#place, name, '\0\0', input);
 
-    const downloads = downloadsOf(known);
+    const downloader = downloaderIn(known);
+    const downloads = downloadsOf(downloader);
+    const origin = (name: string, ...more: string[]): Origin => ({
+      place: this.#place,
+      name,
+      subject: subjectOf([...downloader, ...more]),
+    });
     if (downloads === null && named.some((text) => URL_WITH_PATH.test(text) && NAMED_AS_CODE.test(text)))
-      this.#run({ place: this.#place, name: 'a URL' });
+      this.#run(origin('a URL'));
     const isDownload = !operands.some((text) => URL_OF_SERVICE.test(text));
-    const output = downloads === null ? read : { place: this.#place, name: `a download by ${known[0]}`, isDownload };
+    const output = downloads === null ? read : { ...origin(`a download by ${downloader[0]}`), isDownload };
     if (followsBranch(known)) this.#run(output);
     if (piped?.isDownload === true && maySaveInput(known)) this.files.set(UNKNOWN_FILE, piped);
-    const written = output === SEALED ? { place: this.#place, name: 'a file with a sealed value' } : output;
-    for (const target of [...(downloads ?? copiesOf(known)), ...redirected('>')])
-      if (written !== undefined && !/^(-|\d?|\/dev\/.*)$/.test(target)) this.files.set(this.#resolve(target), written);
-    return output;
+    const shown = printsNoResponse(downloader) ? undefined : output;
+    for (const target of [...(downloads ?? copiesOf(known)), ...(shown === undefined ? [] : redirected('>'))])
+      if (output !== undefined && !/^(-|\d?|\/dev\/.*)$/.test(target))
+        this.files.set(
+          this.#resolve(target),
+          output === SEALED ? origin('a file with a sealed value', target) : output,
+        );
+    return shown;
   }
 
   #examineCode(
@@ -235,8 +257,14 @@ export class ContentFlow {
     }
     if (runsInput) this.#run(input);
     if (isShell) for (const { text } of [...inline, ...(runsInput ? documents : [])]) this.#script(text);
+    // Any program may give such a text to a shell, as `su app -c …` does.
+    if (!INTERPRETER.test(known[0]) && !STARTS_NOTHING.test(known[0]))
+      for (const [at, { text }] of rest.entries())
+        if (/^(-\w*c|--command)$/.test(operands[at - 1] ?? '') && /\s/.test(text) && !isInterpreted(operands[at - 2]))
+          this.#script(text);
     const packages = registryCodeOf(known);
-    if (packages !== null) this.#run({ place: this.#place, name: packages.name }, packages.isCertain);
+    if (packages !== null)
+      this.#run({ place: this.#place, name: packages.name, subject: subjectOf(known) }, packages.isCertain);
   }
 
   /** A comparison with a fixed checksum or commit, or a check of a signature, may fix the content that it names. */

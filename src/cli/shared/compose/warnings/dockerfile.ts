@@ -3,8 +3,8 @@ export interface DockerfileInputs {
   readonly images: readonly string[];
   /** Paths in the build context. */
   readonly files: readonly string[];
-  /** Whether it adds a URL without a checksum or a commit. */
-  readonly downloads: boolean;
+  /** The URLs that it adds without a checksum or a commit. */
+  readonly downloads: readonly string[];
 }
 
 /**
@@ -16,9 +16,8 @@ export function dockerfileInputs(
   given: ReadonlyMap<string, string | null>,
   contexts: readonly string[],
 ): DockerfileInputs {
-  const [images, files] = [new Array<string>(), new Array<string>()];
+  const [images, files, downloads] = [new Array<string>(), new Array<string>(), new Array<string>()];
   const [stages, values] = [new Set(['scratch', ...contexts]), new Map<string, string>()];
-  let downloads = false;
   const use = (reference: string): void => {
     if (reference.length > 1024) return void images.push(reference);
     const image = reference.replaceAll(/\$\{?(\w+)\}?/g, (all, name: string) => values.get(name)?.slice(0, 256) ?? all);
@@ -49,8 +48,8 @@ export function dockerfileInputs(
       flag('from').forEach(use);
       const isChecked = flag('checksum').length > 0;
       for (const source of flag('from').length > 0 ? [] : operands.slice(0, -1)) {
-        if (/^(\w+:\/\/|git@)/.test(source)) downloads ||= !isChecked && !/#[0-9a-f]{40}\b/.test(source);
-        else if (!source.startsWith('<<')) files.push(source);
+        if (!/^(\w+:\/\/|git@|<<)/.test(source)) files.push(source);
+        else if (!source.startsWith('<<') && !isChecked && !/#[0-9a-f]{40}\b/.test(source)) downloads.push(source);
       }
     }
     if (/^RUN$/i.test(instruction))

@@ -5,7 +5,7 @@ import { splitArguments } from '../shell.js';
 import { mountsOf } from '../short-forms.js';
 import { variablesIn, withDefaults } from '../template.js';
 import { assignmentsOf, dotted, listOf, shortened, shortOr, type Table, tableOf, textsOf } from '../tree.js';
-import { type Application, type Finding, Groups, listed } from './application.js';
+import { type Application, type Finding, Groups, listed, type UnmeasuredCode } from './application.js';
 import { ContentFlow, type Origin } from './content-flow.js';
 import { dockerfileSteps } from './dockerfile.js';
 import { onMachine } from './paths.js';
@@ -23,21 +23,18 @@ export function* foreignCodeWarnings(application: Application): Iterable<Finding
   }));
   const written = alone.flatMap(({ service, flow }) => [...inVolumes(service, flow)]);
   const flows = services.map(([name, service]) => containerOf(name, service, application, machine, written));
-  const causes = { certain: new Groups(), possible: new Groups() };
+  const refused = new Map<string, UnmeasuredCode>();
+  const refuse = (place: string, { subject }: Origin, cause: string): void =>
+    void refused.set(`${place} ${subject}`, { place, subject, cause });
+  for (const origin of [machine, ...alone.map(({ flow }) => flow)].flatMap((flow) => flow.savedDownloads()))
+    refuse(origin.place ?? '', origin, `${origin.name} is saved without a checksum, and any program may run it`);
+  const possible = new Groups();
   for (const { origin, place, isCertain } of [machine, ...flows].flatMap((flow) => flow.runs()))
-    causes[isCertain ? 'certain' : 'possible'].add(origin.place ?? place, origin.name);
-  const refused = new Map<string, string>();
-  for (const { place = '', name } of [machine, ...alone.map(({ flow }) => flow)].flatMap((flow) =>
-    flow.savedDownloads(),
-  ))
-    refused.set(place, `${name} is saved without a checksum, and any program may run it`);
-  for (const [place, names] of causes.certain)
-    refused.set(place, `code that is not measured runs from ${listed(names)}`);
-  for (const [place, cause] of refused) {
-    yield `${place}: ${cause}`;
-    yield { place, cause };
-  }
-  for (const [place, names] of causes.possible)
+    if (isCertain) refuse(origin.place ?? place, origin, `code that is not measured runs from ${origin.name}`);
+    else possible.add(origin.place ?? place, origin.name);
+  yield* new Set(refused.values().map(({ place, cause }) => `${place}: ${cause}`));
+  yield* refused.values();
+  for (const [place, names] of possible)
     yield `${place}: code runs from ${listed(names)}; see that a checksum fixes it, and that a mismatch stops the start`;
 }
 
@@ -45,8 +42,8 @@ function machineOf({ scripts, allowed }: Application): ContentFlow {
   const machine = new ContentFlow();
   machine.enter('/dstack');
   for (const folder of ['/dstack', '/var/volatile/dstack']) {
-    machine.files.set(`${folder}/user_config`, { name: "the host's user_config" });
-    machine.files.set(`${folder}/.host-shared`, { name: "the host's files in .host-shared" });
+    machine.files.set(`${folder}/user_config`, { name: "the host's user_config", subject: 'user_config' });
+    machine.files.set(`${folder}/.host-shared`, { name: "the host's files in .host-shared", subject: '.host-shared' });
     for (const path of NOT_OF_THE_HOST) machine.files.set(`${folder}/${path}`, null);
   }
   for (const name of allowed) machine.seal(name);
@@ -94,7 +91,11 @@ function containerOf(
       if (typeof origin === 'string') {
         flow.files.set(target, null);
         flow.scripts.set(target, origin);
-      } else flow.files.set(target, origin && { place: placeOf(key), name: `${origin.name} at ${shortened(target)}` });
+      } else
+        flow.files.set(
+          target,
+          origin && { place: placeOf(key), name: `${origin.name} at ${shortened(target)}`, subject: shortened(target) },
+        );
   for (const { source, target } of mountsOf(service))
     for (const { writer, volume, path, origin } of written)
       if (volume === source && writer !== service) flow.files.set(posix.resolve('/', target, path), origin);
@@ -148,7 +149,7 @@ function* mounted(
       const isElsewhere = type !== 'tmpfs' && (device !== undefined || (volume['driver'] ?? 'local') !== 'local');
       if (mount.type === 'bind') yield* bound(mount.source, target);
       else if (/\br?bind\b/.test(String(options))) yield* bound(withDefaults(String(device)), target);
-      else if (isElsewhere) yield [target, { name: 'a volume outside the encrypted disk' }];
+      else if (isElsewhere) yield [target, { name: 'a volume outside the encrypted disk', subject: mount.source }];
     }
     return;
   }
@@ -160,6 +161,6 @@ function* mounted(
     else if (typeof content === 'string') yield [target, withDefaults(content)];
     // A sealed value anywhere else is a finding of its own.
     else if (allowed.has(String(environment)) && target.startsWith('/run/secrets/'))
-      yield [target, { name: 'a sealed secret' }];
+      yield [target, { name: 'a sealed secret', subject: source }];
   }
 }

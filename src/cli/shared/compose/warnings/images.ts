@@ -2,13 +2,15 @@ import { buildOf } from '../extends.js';
 import { mountsOf } from '../short-forms.js';
 import { withDefaults } from '../template.js';
 import { assignmentsOf, dotted, listOf, shortened, shortOr, type Table, tableOf, textsOf } from '../tree.js';
-import { type Application, type Finding, Groups, listed } from './application.js';
+import { type Application, type Finding, Groups, listed, type UnmeasuredCode } from './application.js';
 import { dockerfileInputs } from './dockerfile.js';
 
 export const isPinned = (image: string): boolean => /@(sha256:[0-9a-f]{64}|sha512:[0-9a-f]{128})$/.test(image);
 /** Under any other `pull_policy`, a registry's image can replace the one that was built. */
 const NEVER_REPLACES = /^(build|never|missing|if_not_present)$/;
 const isRemote = (context: string): boolean => /^(\w+:\/\/|git@|github\.com\/)/.test(context);
+
+const withoutSecrets = (url: string): string => url.replace(/\/\/[^/]*@/, '//').replace(/\?[^#]*/, '');
 
 /** Code that the compose hash does not fix. */
 export function* imageWarnings({ services }: Application): Iterable<Finding> {
@@ -26,34 +28,38 @@ export function* imageWarnings({ services }: Application): Iterable<Finding> {
       pre_start: listOf(service['pre_start']).flatMap((hook) => shortOr(tableOf(hook), 'image') ?? []),
       volumes: mountsOf(service).flatMap(({ type, source }) => (type === 'image' ? [source] : [])),
     };
-    const causes = Object.entries({
-      ...Object.fromEntries(
-        Object.entries(used).map(([key, all]) => [key, withoutDigest(all.filter((one) => !isBuilt(one)))]),
-      ),
-      build: [...notes, ...withoutDigest(images)],
-      provider: 'provider' in service ? ['provider runs a program of the machine that is not measured here'] : [],
-      models: 'models' in service ? ['models are pulled by name, and are not measured'] : [],
+    const note = (key: string, cause: string, subject?: string): UnmeasuredCode => ({
+      place: dotted(['services', name, key]),
+      ...(subject !== undefined && { subject: shortened(subject) }),
+      cause,
     });
-    for (const [key, ofKey] of causes)
-      for (const cause of ofKey) {
-        found.add(cause, name);
-        yield { place: dotted(['services', name, key]), cause };
-      }
+    const others = notes.map(([subject, cause]) => note('build', cause, subject));
+    if ('provider' in service)
+      others.push(note('provider', 'provider runs a program of the machine that is not measured here'));
+    if ('models' in service) others.push(note('models', 'models are pulled by name, and are not measured'));
+    for (const [key, all] of Object.entries({ ...used, build: images })) {
+      const loose = new Set(all.filter((one) => !isPinned(one) && (key === 'build' || !isBuilt(one))));
+      if (loose.size > 0) found.add(withoutDigest(loose), name);
+      // A service has only one image, so that place needs no subject.
+      for (const image of loose)
+        yield { ...note(key, withoutDigest(new Set([image])), key === 'image' ? undefined : image), lacksDigest: true };
+    }
+    for (const finding of others) {
+      found.add(finding.cause, name);
+      yield finding;
+    }
     for (const doubt of doubts) found.add(doubt, name);
   }
   for (const [note, names] of found) yield `service ${listed(names)}: ${note}`;
 }
 
-function withoutDigest(images: readonly string[]): string[] {
-  const loose = new Set(images.filter((one) => !isPinned(one)));
-  if (loose.size === 0) return [];
-  return [
-    `${loose.size > 1 ? 'each of the images' : 'image'} ${listed(loose)} has no digest, so its code can change under the same compose hash; add @sha256:…`,
-  ];
-}
+const withoutDigest = (images: ReadonlySet<string>): string =>
+  `${images.size > 1 ? 'each of the images' : 'image'} ${listed(images)} has no digest, so its code can change under the same compose hash; add @sha256:…`;
+
+type Note = readonly [subject: string, cause: string];
 
 /** `notes` name inputs that are certainly not measured, and `doubts` the other faults. */
-function buildInputs(service: Table): { images: string[]; notes: string[]; doubts: string[] } {
+function buildInputs(service: Table): { images: string[]; notes: Note[]; doubts: string[] } {
   if (!('build' in service)) return { images: [], notes: [], doubts: [] };
   const build = buildOf(service['build']);
   const [context, inline] = [shortOr(build, 'context') ?? '.', shortOr(build, 'dockerfile_inline')];
@@ -67,25 +73,31 @@ function buildInputs(service: Table): { images: string[]; notes: string[]; doubt
           values,
           contexts.map(([name]) => name),
         );
-  const [images, notes, doubts] = [[...(inputs?.images ?? [])], new Array<string>(), new Array<string>()];
+  const [images, notes, doubts] = [[...(inputs?.images ?? [])], new Array<Note>(), new Array<string>()];
   const noteContext = (place: string, files: string): void => {
     if (!isRemote(place))
-      notes.push(`build refers to files that are not measured, and are not on the machine: ${files}`);
+      notes.push(['files', `build refers to files that are not measured, and are not on the machine: ${files}`]);
     else if (!/#[0-9a-f]{40}\b/.test(place))
-      notes.push('build takes files from a URL that names no commit, so they are not measured');
+      notes.push([
+        withoutSecrets(place),
+        'build takes files from a URL that names no commit, so they are not measured',
+      ]);
     else if (inputs === null)
       doubts.push('build takes its Dockerfile from a commit; see that the images in it have digests');
   };
   if (inputs === null) noteContext(context, shortened(context));
   else if (inputs.files.length > 0) noteContext(context, listed(inputs.files));
-  if (inputs?.downloads === true)
-    notes.push('dockerfile_inline adds a URL without --checksum, so its content is not measured');
+  for (const url of inputs?.downloads ?? [])
+    notes.push([
+      withoutSecrets(url),
+      'dockerfile_inline adds a URL without --checksum, so its content is not measured',
+    ]);
   for (const place of contexts.map(([, value]) => value ?? '')) {
     if (place.startsWith('docker-image://')) images.push(place.slice('docker-image://'.length));
     else if (!place.startsWith('service:')) noteContext(place.replace('oci-layout://', ''), shortened(place));
   }
   if (listOf(build['cache_from']).length > 0)
-    notes.push('build.cache_from lets layers that are not measured stand in for the build');
+    notes.push(['cache_from', 'build.cache_from lets layers that are not measured stand in for the build']);
   if ('ssh' in build) doubts.push('build.ssh needs keys that are not on the machine');
   return { images, notes, doubts };
 }

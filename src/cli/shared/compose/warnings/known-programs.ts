@@ -1,14 +1,12 @@
 // Says how well-known programs download, copy and run files. No such list is complete.
 import { posix } from 'node:path';
-import { shortened } from '../tree.js';
-import { isPinned } from './images.js';
-import { INTERPRETER, SHELL } from './shell-programs.js';
+import { INTERPRETER, SHELL, STARTS_NOTHING } from './shell-programs.js';
 import { anyOf } from './special-variables.js';
 
 /** A program's name, and its arguments. NUL stands for a part that is known only on the machine. */
 export type Call = readonly [program: string, ...operands: string[]];
 
-const isOption = (text: string): boolean => /^-./.test(text);
+export const isOption = (text: string): boolean => /^-./.test(text);
 
 /** Gives the values of an option, as in `-o a`, `-oa`, `-fsSLo a` and `--output=a`. */
 function valuesOf(operands: readonly string[], letter: string, long: string): string[] {
@@ -52,6 +50,33 @@ const FILTER = anyOf(
 /** True if a call may save its input, and `copiesOf` does not know where. */
 export const maySaveInput = (call: Call): boolean =>
   call[0] !== '' && !FILTER.test(call[0]) && !INTERPRETER.test(call[0]) && copiesOf(call).length === 0;
+
+/** Any program may start a downloader, as in `retry curl https://…`. */
+export function downloaderIn(call: Call): Call {
+  const at = call.findIndex((word) => /^(curl|wget|git)$/.test(posix.basename(word)));
+  const operands = call.slice(at + 1);
+  const isStarted = at > 0 && !STARTS_NOTHING.test(call[0]) && operands.some((text) => /^https?:\/\//.test(text));
+  return isStarted ? [posix.basename(call[at] ?? ''), ...operands] : call;
+}
+
+/** These variables of curl's `--write-out` are numbers. */
+const NUMBER = /%\{(http_code|response_code|exitcode|(time|size|speed|num)_\w+)\}/g;
+
+/** True if curl writes its one response elsewhere, and prints at most numbers about it. */
+export function printsNoResponse([program, ...operands]: Call): boolean {
+  const outputs = valuesOf(operands, 'o', 'output');
+  const formats = valuesOf(operands, 'w', 'write-out');
+  const urls = plain(operands, /^(-[a-zA-Z]*[owHdumX]|--(output|write-out|header|data[\w-]*|user))$/).filter((text) =>
+    /\D/.test(text.replace(/^\d+\.\d+$/, '')),
+  );
+  return (
+    program === 'curl' &&
+    outputs.length >= Math.max(urls.length, 1) &&
+    outputs.every((path) => path === '/dev/null' || !/^(-$|\/(dev|proc)\/)/.test(path)) &&
+    formats.every((format) => !/[%@]/.test(format.replaceAll(NUMBER, ''))) &&
+    !operands.includes('-')
+  );
+}
 
 /** Gives the files and folders into which a call downloads, or null if it downloads nothing. */
 export function downloadsOf([program, ...operands]: Call): string[] | null {
@@ -135,45 +160,4 @@ export function codeOf([program, ...operands]: Call): Code {
       return { ...NO_CODE, files: [...files, text] };
   }
   return { files, texts: [], runsInput: true };
-}
-
-/** Each pattern matches the start of a call, without its options, that takes packages from a registry. */
-const INSTALLS = anyOf(String.raw`
-  (pipx|uv_tool|conda|mamba|micromamba|gem|cargo|apt|apt-get|yum|dnf|microdnf|zypper|opkg)_install_.+
-  (pip[\d.]*|uv_pip|npm|pnpm|yarn|bun|bundle)_(install|i|update|upgrade)(_.*)? uv_(pip_)?sync(_.*)? uv_run_--with.*
-  (conda|mamba|micromamba)_(env_)?(create|update)(_.*)? (poetry|composer)_(update|require)(_.*)? docker_plugin_install_.+ yarn
-  (apt|apt-get|yum|dnf|apk)_(dist-)?upgrade(_.*)? (apk|uv|poetry)_add_.+ (npm|pnpm|yarn|yarn_global|bun)_(add|dlx|exec|x)_.+
-  (npx|bunx|uvx|pipx_run|uv_tool_run)_.+ go_(install|run|get)_.+@(latest|main|master)(_.*)? (deno|deno_run)_(https?|npm|jsr):.+`);
-/** With such an option, a program takes nothing from a registry, or only what a lock file has the hash of. */
-const FIXES_PACKAGES = anyOf(`
-  --(require-hashes|frozen|frozen-lockfile|immutable|locked|deployment)
-  --(no-index|offline|no|no-install|no-network|no-download|no-sync|version)`);
-/** These calls download only what the image lacks, and follow a lock file if it has one. */
-const MAY_INSTALL = anyOf('(poetry|composer)_install(_.*)? uv_run(_.*)? (mvnw?|gradlew?)_.+');
-const PACKAGE_VALUE = /^(-[rc]|--(requirement|constraint|prefix|target|cwd|omit|cache-dir))$/;
-const DOCKER_SWITCH =
-  /^(-[ditPq]+|--(rm|detach|interactive|tty|privileged|init|read-only|quiet|publish-all|no-healthcheck|oom-kill-disable)|--?[\w-]+=.*|-[a-z][^a-z].*)$/s;
-
-/** Describes the code that a call takes from a registry by a name, or gives null. */
-export function registryCodeOf(call: Call): { name: string; isCertain: boolean } | null {
-  const [program = '', ...operands] = /^python[\d.]*$/.test(call[0]) && call[1] === '-m' ? call.slice(2) : call;
-  if (/^(docker|nerdctl|podman)$/.test(program) && operands[0] !== 'plugin') {
-    let at = operands[0] === 'container' ? 1 : 0;
-    if (!/^(run|create)$/.test(operands[at++] ?? '')) return null;
-    while (isOption(operands[at] ?? '')) at += DOCKER_SWITCH.test(operands[at] ?? '') ? 1 : 2;
-    const image = operands[at];
-    if (image === undefined || isPinned(image)) return null;
-    // An unknown end may be a digest.
-    const isCertain = !/^\0\w*\0$|@[^@]*\0$/.test(image);
-    return { name: `image ${shortened(image.replaceAll(/\0\w*\0/g, '…'))}, which has no digest`, isCertain };
-  }
-  // No lock file covers the packages that `uv run --with` adds.
-  const added = operands.filter((text) => /^--with(=|$)/.test(text));
-  if (added.length === 0 && operands.some((text) => FIXES_PACKAGES.test(text))) return null;
-  const words = plain(operands, PACKAGE_VALUE)
-    .filter((text) => !/^\.?\.?(\/|$)/.test(text))
-    .toSpliced(1, 0, ...added);
-  const text = [program, ...words.slice(0, 8)].join('_').slice(0, 512).replaceAll(/\s/g, '');
-  const isCertain = INSTALLS.test(text);
-  return isCertain || MAY_INSTALL.test(text) ? { name: `packages that ${program} downloads`, isCertain } : null;
 }

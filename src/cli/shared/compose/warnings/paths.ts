@@ -58,7 +58,8 @@ export function* pathWarnings({ document, services, script, allowed }: Applicati
     found.set(verdict, paths);
     const shown = path.replace(/\/\/[^/]*@/, '//');
     paths.add(shown, place);
-    if (bringsCode(key, path, sealsCode)) unmeasured.push({ place, cause: `${shortened(shown)} ${verdict}` });
+    if (bringsCode(key, path, sealsCode))
+      unmeasured.push({ place, subject: shortened(shown), cause: `${shortened(shown)} ${verdict}` });
   };
   let reachesAgent = false;
   for (const [name, service] of services)

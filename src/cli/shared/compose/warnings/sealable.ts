@@ -3,7 +3,17 @@ import { allowedNames, hasRule } from '../../../../lib/crypto/sealed-env/allowed
 import { buildOf } from '../extends.js';
 import { splitArguments } from '../shell.js';
 import { hasVariable, variablesIn } from '../template.js';
-import { assignmentsOf, dotted, eachText, listOf, type Path, type Table, tableOf, textsOf } from '../tree.js';
+import {
+  assignmentsOf,
+  dotted,
+  eachText,
+  listOf,
+  type Path,
+  shortened,
+  type Table,
+  tableOf,
+  textsOf,
+} from '../tree.js';
 import { type Application, type Finding, Groups, listed, type UnmeasuredCode } from './application.js';
 import { isPinned } from './images.js';
 import { type Effect, ShellUses } from './shell-uses.js';
@@ -32,6 +42,7 @@ const CHOOSES_NO_CODE = anyOf(String.raw`
 export function* sealableWarnings({
   document,
   services,
+  variables,
   allowed,
   entries,
   script,
@@ -39,11 +50,19 @@ export function* sealableWarnings({
 }: Application): Iterable<Finding> {
   const places = new Groups();
   const unmeasured: UnmeasuredCode[] = [];
+  const isOfMachine = (name: string): boolean => CHOOSES_START.test(name) && !allowed.has(name);
   /** @param codeAt the place for `insecure_unmeasured`, if the value chooses code */
   const note = (names: readonly string[], choice: string, codeAt: Path | null): void => {
-    for (const name of names) places.add(name, choice);
-    if (codeAt !== null && names.length > 0)
-      unmeasured.push({ place: dotted(codeAt), cause: `anybody can seal ${listed(names)}, and so choose ${choice}` });
+    for (const name of names.filter((one) => !isOfMachine(one))) {
+      places.add(name, choice);
+      if (codeAt === null) continue;
+      const subject = codeAt.at(-1) === name ? {} : { subject: shortened(name) };
+      unmeasured.push({
+        place: dotted(codeAt),
+        ...subject,
+        cause: `anybody can seal ${shortened(name)}, and so choose ${choice}`,
+      });
+    }
   };
   const noteAll = (value: unknown, at: Path): void =>
     eachText(
@@ -107,6 +126,8 @@ export function* sealableWarnings({
       if (allowed.has(name))
         note([name], `${name}, ${clause}, in the script that runs before Compose`, isCode ? [key] : null);
 
+  for (const name of variables.filter(isOfMachine))
+    yield `Compose takes ${name} from the machine's start script, since sealing it would let the host choose code. For the container's own value, write $$${name}. For a sealed value, use another name`;
   const logins = [...allowed].filter((name) => GRANTS_LOGIN.test(name));
   if (logins.length > 0)
     yield `anybody can seal ${listed(logins, 32)}, and so log in wherever a script or an image sets a login from it: take it out`;

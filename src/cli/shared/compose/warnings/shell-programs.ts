@@ -10,6 +10,11 @@ const WRAPPER = anyOf('exec command builtin env nohup nice setsid sudo tini dumb
 const WRAPPER_WITH_OPERAND = anyOf('gosu su-exec timeout chroot flock');
 const DECLARATION = anyOf('export local readonly declare');
 
+/** These start no program, whatever their arguments are called. */
+export const STARTS_NOTHING = anyOf(
+  String.raw`echo printf rm cp mv ln cat ls chmod chown mkdir test \[\[? grep which for`,
+);
+
 export const SHELL = anyOf('(ba|da|a|k|z)?sh');
 /** The words before the name of their script choose the code. */
 export const INTERPRETER = anyOf(

@@ -1,6 +1,6 @@
 import { ARGUMENTS, type Command, namesIn, readShell, type Word } from '../shell.js';
 import { Groups } from './application.js';
-import { callOf, INTERPRETER, nameOf } from './shell-programs.js';
+import { callOf, INTERPRETER, nameOf, STARTS_NOTHING } from './shell-programs.js';
 import { anyOf, CHOOSES_PEERS, LOADS_CODE, namesPeer } from './special-variables.js';
 
 // In a shell, a value is harmless as a quoted argument of a fixed program that does not run its arguments. Every other use
@@ -23,6 +23,7 @@ const EVALUATES = anyOf(String.raw`eval source \. trap alias let set su runuser 
 const NEEDS_NO_QUOTES = anyOf(String.raw`echo case \[\[`);
 const MAX_DEPTH = 4;
 const MAX_READ = 16;
+const MAX_LOOK_AHEAD = 64;
 
 /** The variables that steer some shell commands, each with a clause that says how. */
 export class ShellUses {
@@ -89,7 +90,8 @@ export class ShellUses {
       for (const source of namesIn([word])) this.#sources.add(name, source);
       if (LOADS_CODE.test(name) || CHOOSES_PEERS.test(name) || namesPeer(name))
         this.#note([word], { clause: `which a shell puts into ${name}`, isCode: LOADS_CODE.test(name) });
-      else if (isArgument && word.variables.some(({ isQuoted }) => !isQuoted)) this.#note([word], SPLITS);
+      else if ((isArgument || word.isSplit === true) && word.variables.some(({ isQuoted }) => !isQuoted))
+        this.#note([word], SPLITS);
     }
     return call;
   }
@@ -99,16 +101,27 @@ export class ShellUses {
   }
 }
 
+const SCRIPT = /\.(py|[cm]?[jt]s|sh|rb|pl|php|jar)$/;
+/** Node.js has these options besides those that it takes from `NODE_OPTIONS`. */
+const OF_NODE = /^--(eval|print|check|run|test.*|env-file.*|harmony.*|stack-size|expose.gc)$/;
+
+/** True for the subcommand in `reth node --chain …`: Node.js would refuse that option, and no script follows. */
+function isOtherNode(words: readonly Word[], at: number): boolean {
+  if (at === 0 || words[at]?.text !== 'node' || words[at - 1]?.text === '--') return false;
+  const option = /^--[\w.-]+(?==|$)/.exec(words[at + 1]?.text ?? '')?.[0];
+  if (option === undefined || OF_NODE.test(option) || process.allowedNodeEnvironmentFlags.has(option)) return false;
+  return !words.slice(at, at + MAX_LOOK_AHEAD).some(({ text }) => SCRIPT.test(text));
+}
+
 /** The words that choose the code of an interpreter, which any program may start. null without an interpreter. */
 function codeAmong(words: readonly Word[]): readonly Word[] | null {
-  const start = words.findIndex((word) => INTERPRETER.test(nameOf(word)));
-  if (start === -1) return null;
+  const start = words.findIndex((word, at) => INTERPRETER.test(nameOf(word)) && !isOtherNode(words, at));
+  if (start === -1 || STARTS_NOTHING.test(nameOf(words[0]))) return null;
   const rest = words.slice(start + 1);
   // A word after an option may be its value, unless it looks like a script.
   const script = rest.findIndex(
     ({ text }, at) =>
-      /^[\w./][\w./-]*$/.test(text) &&
-      (/\.(py|[cm]?[jt]s|sh|rb|pl|php|jar)$/.test(text) || !/^-(?!m$)/.test(rest[at - 1]?.text ?? '')),
+      /^[\w./][\w./-]*$/.test(text) && (SCRIPT.test(text) || !/^-(?!m$)/.test(rest[at - 1]?.text ?? '')),
   );
   const code = script === -1 ? rest : rest.slice(0, script);
   return code.some(({ text }) => /^-[a-z]*c$/.test(text)) ? rest : code;

@@ -11,7 +11,10 @@ function findings(keys: object, members: object = {}, top: object = {}) {
   const services = { web: { image: IMAGE, volumes: [SOCKET], ...keys } };
   const compose = readDockerCompose(Buffer.from(JSON.stringify({ ...top, services })));
   const all = { allowed_envs: compose.variables, key_provider: 'local', ...members };
-  return { places: unmeasuredCodeOf(compose, all).map(({ place }) => place), warnings: warningsOf(compose, all) };
+  return {
+    places: [...new Set(unmeasuredCodeOf(compose, all).map(({ place }) => place))],
+    warnings: warningsOf(compose, all),
+  };
 }
 
 function everywhere(script: string) {
@@ -81,6 +84,26 @@ it.each([
   `wget -qO- ${URL}/a.zip | bsdtar -xf- -C /app`,
   `curl -o /app/package.json ${URL} && cd /app && npm start`,
   'docker run --rm -v /a:/a -e A=1 alpine:latest true',
+  'docker --context a run alpine:latest',
+  'apt-get -o Acquire::Retries=3 install -y a',
+  'apt-get -t testing install a',
+  `npm --registry ${URL} install`,
+  'npm install --frozen-lockfile a',
+  'gem install a --version 2.5.0',
+  'cargo install --locked a',
+  'su app -c "pip install a"',
+  'poetry run pip install a',
+  'uv pip install a',
+  'uv tool run a',
+  'xargs apt-get install -y a',
+  'retry 3 /usr/bin/pip3 --proxy b install a',
+  `retry curl ${URL} | sh`,
+  `curl -o /a -w '%{http_code}' ${URL}; sh /a`,
+  `curl -o /dev/null ${URL} ${URL}/b | sh`,
+  `curl -o /dev/stdout ${URL} | sh`,
+  `curl -o /dev/null -w '%header{a}' ${URL} | sh`,
+  `curl -o /dev/null -D - ${URL} | sh`,
+  `a=($(curl ${URL})); eval "\${a[@]}"`,
 ])('is certain of %j', (script) => {
   for (const [place, { places }] of everywhere(script)) expect(places).toEqual([place]);
 });
@@ -105,6 +128,13 @@ it.each([
   `wget -T 5 ${URL}/sales.csv && streamlit run app.py`,
   `curl -o /a.bin ${URL} && echo "${SUM}  /a.bin" | sha256sum -c && app /a.bin`,
   'wget -q http://web:3000/health',
+  `curl -s -m 5 -o /dev/null -w "%{http_code}" -H "A: b" ${URL}/ping > /tmp/status`,
+  `curl -so /dev/null -w '%{time_total}' ${URL} | tee /tmp/time`,
+  'npm run update && yarn run install && cargo run -- install a',
+  'pnpm exec a; yarn --version; apt-get update; pip list',
+  'pnpm --filter web install --frozen-lockfile',
+  'apt-get install -y ./a.deb; echo apt-get install a',
+  'docker network create a; docker compose run a',
   'app https://example.sh',
   `curl -fs ${URL}/app.js > /dev/null`,
   `token=$(curl ${URL} | jq -r .token); app "$token"`,
@@ -145,7 +175,7 @@ it.each([
   expect(unmeasuredCodeOf(compose, { key_provider: 'local' }).map(({ place }) => place)).toEqual(places);
 });
 
-it.each(['a=$a$a;', 'eval ', 'sh -c "$(', 'cd a;', 'curl -O a/b.csv|', '-- '])(
+it.each(['a=$a$a;', 'eval ', 'sh -c "$(', 'cd a;', 'curl -O a/b.csv|', '-- ', 'pip ', 'a=(', 'su -c '])(
   'ends on a script of many %j',
   (part) => {
     expect(findings({}, { pre_launch_script: `a=b; ${part.repeat(5000)}` }).places).toEqual([]);

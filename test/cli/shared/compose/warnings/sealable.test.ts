@@ -30,6 +30,10 @@ it.each([
   'Y=$X; PGUSER="$X" psql "$Y"',
   'app "$(printf %s "$X")" ${#X} $OTHER',
   'H=$(openssl passwd -6 "$X"); sed -i "s|a|$H|" b',
+  'a=(); a+=("$X" b) ; docker login "${a[@]}"',
+  'local a=(\n  --name "$X" # (the name)\n); app "${a[@]}"',
+  'exec reth node --chain "$X"',
+  'chown node "$X"',
   "envsubst '$X' \\$X # $X",
   "cat <<'END'\n$X\nEND",
 ])('has nothing to say of %j', (script) => {
@@ -52,6 +56,13 @@ it.each<readonly [string, string]>([
     'read x <<< "$X"; $x',
     '. "$X"',
     'node $X app.js',
+    'a=("$X"); "${a[@]}"',
+    'a=(["$X"]=1)',
+    'a=(b); ("$X")',
+    'a=(b "$("$X")")',
+    'start.sh node "$X"',
+    'start.sh node --require "$X"',
+    'start.sh node --future "$X" app.js',
     'node --require a "$X" app.js',
     'wait-for db -- bash -ec "app $X"',
     "sh -c '$X'",
@@ -68,6 +79,7 @@ it.each<readonly [string, string]>([
   ].map((script) => [script, 'runs as a command'] as const),
   ['app --port $X', 'expands without quotes'],
   ['app ${Y:-$X}', 'expands without quotes'],
+  ['a=($X); app "${a[@]}"', 'expands without quotes'],
   ['env A=$X app', 'expands without quotes'],
   ['export LD_PRELOAD="$X"', 'puts into LD_PRELOAD'],
   ['app > "$X"', 'uses as a file'],
@@ -77,9 +89,12 @@ it.each<readonly [string, string]>([
     expect(said).toEqual([expect.stringContaining(`seal X, and so choose X, which a shell ${effect}`)]);
 });
 
-it.each(['$(', '`"$(', '"$((', '<<a\n$', 'a$X|', '${', '<(>', 'sh -c $'])('ends on a script of many %j', (part) => {
-  expect(warnings({}, { pre_launch_script: `$X\n${part.repeat(20_000)}` })).toHaveLength(1);
-});
+it.each(['$(', '`"$(', '"$((', '<<a\n$', 'a$X|', '${', '<(>', 'sh -c $', 'a=(', 'a=($(', 'a node --b '])(
+  'ends on a script of many %j',
+  (part) => {
+    expect(warnings({}, { pre_launch_script: `$X\n${part.repeat(20_000)}` })).toHaveLength(1);
+  },
+);
 
 it.each(['VAULT_ADDR', 'AWS_ENDPOINT_URL', 'SPIFFE_ENDPOINT_SOCKET', 'POSTGRES_INITDB_ARGS', 'SSH_AUTHORIZED_KEYS'])(
   'knows %s, also when its value has a rule',
