@@ -60,8 +60,11 @@ export interface MethodOptions<O extends DescMessage> {
   readonly mainFields?: readonly string[];
   /** Refuses every unknown field that has a value. For the methods that give a key, a certificate or a signature. */
   readonly strict?: boolean;
-  /** A GET must have one of these fields. An empty one there comes from an unset variable, and not from an SDK. */
-  readonly requiredInGet?: readonly string[];
+  /**
+   * The fields that choose the key. Only the form of upstream's SDKs may lack them all. An empty one in a GET, or a
+   * `null`, comes from an unset variable.
+   */
+  readonly nameFields?: readonly string[];
   /** Upstream's numbers of integer fields, each with ours. Binary prpc reads both, and writes both. */
   readonly prpcNumbers?: { readonly request: FieldNumbers; readonly response: FieldNumbers };
   /**

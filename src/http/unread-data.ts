@@ -43,10 +43,10 @@ export class UnreadData {
   readonly #names: ReadonlySet<string>;
   readonly #givesEvidence: boolean;
   readonly #strict: boolean;
-  readonly #requiredInGet: readonly DescField[];
+  readonly #nameFields: readonly DescField[];
 
   constructor(method: DescMethodUnary, options: MethodOptions<never>) {
-    const { mainFields = [], requiredInGet = [], exact = false, strict = false } = options;
+    const { mainFields = [], nameFields = [], exact = false, strict = false } = options;
     const { input } = method;
     this.exact = exact;
     this.#method = method;
@@ -54,7 +54,7 @@ export class UnreadData {
     this.#names = new Set(input.fields.map(({ name }) => name));
     this.#givesEvidence = method.output.fields.some(({ name }) => EVIDENCE.has(name));
     this.#main = fieldsNamed(input, mainFields);
-    this.#requiredInGet = fieldsNamed(input, requiredInGet);
+    this.#nameFields = fieldsNamed(input, nameFields);
   }
 
   /**
@@ -100,9 +100,11 @@ export class UnreadData {
     }
   }
 
-  checkGet(message: Message): void {
-    const [first] = this.#requiredInGet;
-    if (first !== undefined && !hasAny(message, this.#requiredInGet)) throw missingName(first.name);
+  /** @param json the body of a POST; null for a GET */
+  checkNamed(message: Message, json: string | null): void {
+    const [first] = this.#nameFields;
+    if (first === undefined || hasAny(message, this.#nameFields)) return;
+    if (json === null || Reflect.get(JSON.parse(json) as object, first.name) === null) throw missingName(first.name);
   }
 
   /** For methods without arguments, which ignore everything else. */

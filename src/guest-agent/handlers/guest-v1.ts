@@ -39,7 +39,7 @@ export const GUEST_V1_ROWS: AgentRows<typeof DstackGuest, GuestV1Dependencies, I
           const key = giveKey('DstackGuest.GetKey', domain, derived);
           return key instanceof Promise ? key.then(keyResponse) : keyResponse(key);
         }),
-        { strict: true, requiredInGet: ['domain'], prpcAliases: ['getKey'], prpcNumbers: EPOCH_NUMBERS.DstackGuest },
+        { strict: true, nameFields: ['domain'], prpcAliases: ['getKey'], prpcNumbers: EPOCH_NUMBERS.DstackGuest },
       ),
   },
 

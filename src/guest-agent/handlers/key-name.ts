@@ -28,7 +28,7 @@ export const EPOCH_NUMBERS = {
 /** The options of the methods that take `GetKeyArgs`. */
 export const TAKES_PATH = {
   strict: true,
-  requiredInGet: ['path'],
+  nameFields: ['path'],
   prpcNumbers: { request: EPOCH_NUMBERS.GuestAgent.request, response: [] },
 } as const satisfies MethodOptions<never>;
 

@@ -28,7 +28,7 @@ export function tappdService({ keys, giveKey, tlsKeys, quoter, getInfo, build, t
         assertNamed('path', request.path, call);
         return giveKey('Tappd.DeriveKey', request.path, tlsKeys.derived(request.path, wanted, evidenceOptions(call)));
       }),
-      { strict: true, requiredInGet: ['path', 'random_seed'] },
+      { strict: true, nameFields: ['path', 'random_seed'] },
     ),
 
     deriveK256Key: anonymous(

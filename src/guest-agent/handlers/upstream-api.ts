@@ -64,7 +64,7 @@ function narrowed(release: UpstreamRelease, { method, handler, options }: Method
   const hasEpochs = release === '0.6.4' && method.parent === DstackGuest;
   const ownFields = ({ fields }: DescMessage): DescField[] =>
     fields.filter(({ number, localName }) => number >= FIRST_OWN_FIELD && !(hasEpochs && EPOCH_FIELDS.has(localName)));
-  const { mainFields: _main, strict: _strict, requiredInGet: _required, prpcAliases: _aliases, ...kept } = options;
+  const { mainFields: _main, strict: _strict, nameFields: _required, prpcAliases: _aliases, ...kept } = options;
   return {
     method,
     options: kept,

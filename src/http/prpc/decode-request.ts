@@ -35,7 +35,9 @@ export function decodeBody(entry: PrpcEntry, mode: PrpcMode, encoding: PrpcEncod
     throw invalidArgument('the body is valid as JSON and as protobuf: send a Content-Type');
   const text = mode.strict === true ? utf8Text(body) : jsonText(body);
   if (unread.exact) checkExactJson(method.input, text, false);
-  return decodePrpcJson(method.input, text, (message) => unread.checkNames(message, jsonFields(text, isDemand)));
+  const message = decodePrpcJson(method.input, text, (read) => unread.checkNames(read, jsonFields(text, isDemand)));
+  unread.checkNamed(message, text);
+  return message;
 }
 
 /** The message in the query of a GET. Throws ServiceError INVALID_ARGUMENT. */
@@ -50,7 +52,7 @@ export function decodeQuery({ method, unread }: PrpcEntry, query: string | null)
     sent.delete('encoding');
     unread.checkNames(message, sent);
   } else if (query !== null) unread.checkIgnored(askedIn(query).keys());
-  unread.checkGet(message);
+  unread.checkNamed(message, null);
   return message;
 }
 

@@ -45,6 +45,7 @@ it.each([
   for (const query of ['name=a', 'path=a&user=b']) expect(await send(`${prpc}?${query}`)).toEqual(REFUSED);
   expect(await send(`${prpc}?path=a&user=&json`)).toBe('served');
   for (const query of ['', '?path=', '?json']) expect(await send(prpc + query)).toContain('path is missing or empty');
+  expect(await send(prpc, JSON_TYPE, '{"path":null}')).toContain('path is missing or empty');
   expect(await send(prpc, JSON_TYPE, '{"path":""}'), "the default of upstream's SDKs").toBe('served');
 });
 

@@ -15,6 +15,16 @@ import { capturePath } from '../../support/conformance.js';
 /** Position of the report data in both quotes (TDX quote version 4), in hex digits. */
 const REPORT_DATA = { from: 568 * 2, to: 632 * 2 };
 
+/** SHA-256 of the PPID in the PCK certificate of the recorded quote. */
+const DEVICE_ID = 'c07347d88ac7ef3d42d02ceb80a0e3ac66981cf7382f72d0692ec591ea58cf1f';
+
+/** Upstream's agent drops the argument of these calls, and gives a key that others get too. */
+const REFUSED: Readonly<Record<string, string>> = {
+  'key-10': 'unknown field `unknown`',
+  'keyq-03': 'path is missing or empty',
+  'keyq-05': 'path is missing or empty',
+};
+
 const EXCHANGES = recordedExchanges();
 
 const directory = mkdtempSync(join(tmpdir(), 'replay-'));
@@ -39,6 +49,9 @@ describe('exchanges recorded from the existing guest agent', () => {
     '%s',
     async (_name, exchange) => {
       const answer = await exchangeRaw(join(directory, `${exchange.sock}.sock`), requestBytes(exchange));
+      const refusal = REFUSED[exchange.id];
+      if (refusal !== undefined)
+        return expect([answer.status, json(answer.body)['error']]).toEqual([400, expect.stringContaining(refusal)]);
       expect(answer.status).toBe(exchange.status);
       if (exchange.rule === 'status') return;
       expect(answer.contentType).toBe(exchange.answer_type);
@@ -81,7 +94,9 @@ function compareShape(
     String(recorded['quote']).slice(REPORT_DATA.from - registers.length * 96, REPORT_DATA.from),
   );
   for (const [key, value] of Object.entries(recorded)) {
-    if (!mask.includes(key)) expect({ [key]: answer[key] }).toEqual({ [key]: value });
+    // Since upstream dstack 0.6.8, the id is that of the device in the quote.
+    if (key === 'device_id') expect(answer[key]).toBe(DEVICE_ID);
+    else if (!mask.includes(key)) expect({ [key]: answer[key] }).toEqual({ [key]: value });
     else expect(typeof answer[key]).toBe(typeof value);
   }
   if (mask.includes('quote')) expect(reportData(answer['quote'])).toBe(reportData(recorded['quote']));

@@ -123,7 +123,10 @@ describe('requests the recorded agent understood', () => {
 describe('requests it did not understand', () => {
   const refused = exchanges.filter((exchange) => {
     const text = errorText(exchange);
-    return exchange.method !== null && text !== null && !HANDLER_TEXTS.test(text);
+    // To this decoder, a null is an absent field.
+    return (
+      exchange.method !== null && text !== null && !HANDLER_TEXTS.test(text) && !text.startsWith('invalid type: null')
+    );
   });
   it.each(refused.map(label))('%s', (_, exchange) => {
     const { method } = exchange;
