@@ -55,7 +55,9 @@ export async function ask(path, message) {
     return { isOk: false, response: null, text: '', json: null, problem };
   }
   const json = objectIn(text);
-  const isOk = response.ok && json !== null;
+  // A method without a result answers with no object.
+  const isEmpty = message !== undefined && response.headers.get('Content-Type') === 'application/json';
+  const isOk = response.ok && (json !== null || isEmpty);
   const stranger = `Something other than the service has answered, with status ${response.status}. It may be a proxy.`;
   return { isOk, response, text, json, problem: typeof json?.error === 'string' ? json.error : stranger };
 }
@@ -69,9 +71,9 @@ function objectIn(text) {
   }
 }
 
-/** Runs `look` now, and three seconds after each run has ended. */
-export function watch(look) {
-  void look().finally(() => setTimeout(() => watch(look), 3000));
+/** Runs `look` now, and `pauseMs` after each run has ended. */
+export function watch(look, pauseMs = 3000) {
+  void look().finally(() => setTimeout(() => watch(look, pauseMs), pauseMs));
 }
 
 /** `data-copy` of a button is the id of what it copies. */

@@ -1,5 +1,5 @@
 import { formatEventLog } from '../attestation/event-log/tdx-event-json.js';
-import type { Attestation } from '../attestation/evidence/attestation.js';
+import type { Attestation, RuntimeEvent } from '../attestation/evidence/attestation.js';
 import type { EvidenceOptions, EvidenceSource } from '../attestation/evidence/evidence-source.js';
 import type { TeeVariant } from '../attestation/tee-variant.js';
 import { encodeAttestation } from '../attestation/wire/decode.js';
@@ -21,6 +21,8 @@ export interface AttestationPage {
   readonly document: Uint8Array | null;
   /** JSON text; "" when there is none or it is private. */
   readonly eventLog: string;
+  /** Those that the hardware has measured; empty when they are private. */
+  readonly runtimeEvents: readonly RuntimeEvent[];
   /** "" when it is private. */
   readonly vmConfig: string;
   /** The caller's challenge, at most 64 bytes; empty for none. */
@@ -106,6 +108,7 @@ export function page(
     quote: tdx?.quote ?? null,
     document: platform.kind === 'nitro-enclave' ? platform.nsmQuote : null,
     eventLog: tdx !== null && publicTcbinfo ? formatEventLog(tdx.eventLog) : '',
+    runtimeEvents: publicTcbinfo && (tdx !== null || platform.kind === 'aws-nitro-tpm') ? stack.runtimeEvents : [],
     vmConfig: publicTcbinfo ? options.vmConfig : '',
     challenge,
     reportData: stack.reportData,

@@ -66,7 +66,7 @@ export interface MadeKeys {
   readonly k256PublicKey: Uint8Array;
   /** null for keys that were not made here, or were made outside a TEE. */
   readonly info: BootstrapInfo | null;
-  /** After a join: how this KMS differs from its source. An upgrade may mean to, so the join goes on. */
+  /** After a join or a restore: how this KMS differs from its source. An upgrade may mean to, so that is no error. */
   readonly warnings?: readonly string[];
 }
 
@@ -197,7 +197,7 @@ export class Onboarding {
 
   /** Stores the keys of a backup that `Restore` has verified. @throws ServiceError INVALID_ARGUMENT; KeyStoreError */
   restore({ tmpCaKey, roots }: BackedUpKeys, record: RestoreRecord, served: SentRecord): Promise<void> {
-    const { backupId, domain, rootEpoch } = record;
+    const { backupId, domain, rootEpoch, warnings } = record;
     return this.#alone(async () => {
       if (this.#made !== null) throw invalidArgument('this KMS already has root keys');
       const { evidence, attestRpcCert, random, clock } = this.#options;
@@ -207,7 +207,7 @@ export class Onboarding {
       const earlier = roots.slice(0, -1).map((root) => certifiedRoot(root, now));
       const own = attestRpcCert ? evidence : null;
       const stored = await storedKeySet(keys, { domain, evidence: own, info: null, earlier, now });
-      const made = { domain, k256PublicKey: keys.k256.publicKey, info: null };
+      const made = { domain, k256PublicKey: keys.k256.publicKey, info: null, warnings };
       await this.#keep({ ...stored, served }, made, { backupId }, () =>
         this.#options.recordRestore(earlier[rootEpoch] ?? keys, record),
       );

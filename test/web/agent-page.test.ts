@@ -39,7 +39,7 @@ test('the page of the agent says which application this is, and how to check it'
   const compose = { public_logs: true, public_sysinfo: true, key_provider: 'local', key_provider_id: mr };
   const agent = await startAgent({ compose }, { default: { core: { keys_file } } }, { engineSocket });
   await withPage(pageOf(agent), join(agent.directory.path, 'browser'), async (page) => {
-    await shows(page, 'Verify this yourself');
+    await shows(page, 'app-web-1');
     const { json } = await call(null, `${pageOf(agent)}/status.json`);
     expect(json).toMatchObject({ development: true, shows_measurements: true });
     expect(await copied(page, 'command')).toBe(
@@ -80,6 +80,9 @@ test('its command works as shown on every platform, and refuses another applicat
       save('system.json', { ...unused, verification: trust });
       await navigate(page, url);
       await shows(page, 'dstack verify');
+      const isShown = (id: string) => page.evaluate(`!document.getElementById('${id}').hidden`);
+      const hasEvents = !['nitro', 'sev-snp'].includes(platform);
+      expect([await isShown('log'), await isShown('no-events')], platform).toEqual([hasEvents, !hasEvents]);
       const projects = platform === 'gcp-tdx' ? { gcpProjects: [DEVELOPMENT_GCP_PROJECT] } : {};
       const verified = async (published: object): Promise<string> => {
         save('clients/expect.json', { version: 1, platforms: [platform], ...projects, ...published });
@@ -95,7 +98,7 @@ test('its command works as shown on every platform, and refuses another applicat
 test('it hides what the compose file hides, and then offers no command that would fail', async (context) => {
   const agent = await startAgent({ compose: { public_tcbinfo: false } });
   const { json } = await call(null, `${pageOf(agent)}/status.json`);
-  expect(json).toMatchObject({ shows_measurements: false, event_log: '', app_compose: '', key_provider: '' });
+  expect(json).toMatchObject({ shows_measurements: false, events: [], app_compose: '', key_provider: '' });
   needChromium(context);
   await withPage(pageOf(agent), join(agent.directory.path, 'browser'), async (page) => {
     await shows(page, 'it cannot prove what runs here');
@@ -119,12 +122,35 @@ test("under `dstack dev`, it shows every event in order, a headline, and no othe
   const agent = await startAgent({ compose }, { default: { core: { simulator } } }, { engineSocket });
   const events = ['config-loaded', 'config-loaded', 'config-loaded', '2024'].map((name, at) => [name, `0${at}`]);
   for (const [event, payload] of events) await onSocket(agent, '/EmitEvent', { event, payload });
+  await onSocket(agent, '/EmitEvent', { event: 'greeting', payload: hex(Buffer.from('héllo')) });
   await withPage(pageOf(agent), join(folder, 'browser'), async (page) => {
     await shows(page, 'An application without a name');
     const rows =
       "[...document.querySelectorAll('#events div')].map((row) => [...row.children].map((it) => it.textContent))";
-    expect((await page.evaluate<string[][]>(rows)).slice(-4)).toEqual(events);
+    expect((await page.evaluate<string[][]>(rows)).slice(-5)).toEqual([...events, ['greeting', 'héllo']]);
     expect(await page.evaluate('document.body.innerText')).not.toContain('app-web-1');
     expect((await fetch(`${pageOf(agent)}/logs/app-web-1`)).status).toBe(404);
+  });
+}, 180_000);
+
+test("it follows the application's health without a reload", async (context) => {
+  needChromium(context);
+  const folder = agentDirectory().path;
+  const report = (status: string, age = 0): void =>
+    writeFileSync(join(folder, 'health'), `${status}\n${Math.floor(Date.now() / 1000) - age}\n`);
+  const checked = (requirements: object) =>
+    startAgent({ compose: { manifest_version: '3', requirements: { health_check: true, ...requirements } } });
+  report('unhealthy', -3600);
+  const agent = await checked({ health_status_file: join(folder, 'health') });
+  await withPage(pageOf(agent), join(folder, 'browser'), async (page) => {
+    await shows(page, 'It is not healthy.');
+    await shows(page, 'The agent gets no list from the container engine');
+    expect(await page.evaluate("document.getElementById('verdict').className")).toBe('verdict refused');
+    report('healthy', -3600);
+    await shows(page, 'It is healthy.');
+    report('healthy', 3600);
+    await shows(page, 'Its health is unknown: the health status file is too old.');
+    await navigate(page, pageOf(await checked({})));
+    await shows(page, 'Its health is unknown');
   });
 }, 180_000);

@@ -62,6 +62,10 @@ test('a KMS is set up in a browser: refused, registered, with a reload after eve
     await reload(page);
     await shows(page, 'Your policy knows this machine');
     expect(await text(page, 'choice')).not.toContain('restore');
+    expect(await text(page, 'choice')).toContain('cannot take its keys from a backup');
+    const marks =
+      "[...document.querySelectorAll('.step > summary')].map((it) => getComputedStyle(it, '::before').content[1])";
+    expect(await page.evaluate(marks), 'each step shows that it opens').toEqual(['▸', '▾', '▸', '▸']);
     await expectAccessible(page, 'onboard-2-registered');
 
     await enter(page, 'domain', 'not_a_name');
@@ -91,6 +95,7 @@ test('a KMS is set up in a browser: refused, registered, with a reload after eve
     await expectAccessible(page, 'onboard-4-up');
     await reload(page);
     await shows(page, 'This address speaks HTTPS only');
+    expect(await page.evaluate("document.querySelector('a').href")).toBe(url.replace('http', 'https'));
   });
 }, 180_000);
 
@@ -171,10 +176,15 @@ test('a KMS with backup holders is restored by the command to which its page lea
   const { threshold, holders } = readBackup(readFileSync(vector('version-1.json'), 'utf8'));
   const backup = { threshold, holders: holders.map(({ name, recipient }) => ({ name, recipient })) };
   const lost = generateRootKeys(randomBytes, clock());
-  const sealed = await sealBackup({ tmpCaKey: lost.tmpCaKey, roots: [lost] }, backup, {
-    random: randomBytes,
-    now: clock(),
-  });
+  const sealed = await sealBackup(
+    { tmpCaKey: lost.tmpCaKey, roots: [lost] },
+    backup,
+    {
+      random: randomBytes,
+      now: clock(),
+    },
+    { served: { rootEpoch: 0, rootHashes: [], appEpochs: new Map() }, domain: 'lost.example' },
+  );
   const ROOT = hex(lost.k256.publicKey);
   const [unpinned, { port, workspace }] = [await start({ backup }), await start({ backup, expected_root: ROOT })];
   const { directory, policyFile } = workspace;
@@ -188,11 +198,13 @@ test('a KMS with backup holders is restored by the command to which its page lea
     await expectAccessible(page, 'onboard-restore');
     const command = (await commandFor(page, 'restore', '--collateral')).replace(/<.*>/, `http://127.0.0.1:${port}`);
     expect(await text(page, 'restore')).not.toMatch(/[0-9a-f]{40}/);
-    for (const identity of identities.slice(0, threshold)) {
+    for (const [sent, identity] of identities.slice(0, threshold).entries()) {
+      await shows(page, `${sent} of 2 shares`);
       writeFileSync(join(directory, 'holder.key'), identity, { mode: 0o600 });
       expect(await runShown(command, directory, { ROOT, MR })).toContain('Sent the share');
     }
     await shows(page, 'It has its root keys');
     expect(await text(page, 'k256_pubkey')).toBe(ROOT);
+    expect(await text(page, 'warnings')).toContain('the backup is of lost.example');
   });
 }, 180_000);

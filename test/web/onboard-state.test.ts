@@ -77,9 +77,10 @@ test('it does not call a KMS started whose own port is taken', async (context) =
 test('the errors of a proxy end neither the polling nor the set-up', async (context) => {
   const kms = await Replica.onboarding([]);
   const [proxy, failures] = [await startFakeServer(), [] as number[]];
+  let signsIn = false;
   onTestFinished(() => proxy.close());
   proxy.respond = async ({ url, method }, response, body) => {
-    const failure = url === '/status.json' ? failures.shift() : undefined;
+    const failure = url === '/status.json' ? failures.shift() : method === 'POST' && signsIn ? 200 : undefined;
     if (failure !== undefined) return void response.writeHead(failure).end('<html>Bad Gateway</html>');
     const answer = await fetch(`http://127.0.0.1:${kms.port}${url}`, method === 'POST' ? { method, body } : {});
     response.writeHead(answer.status, { 'content-type': answer.headers.get('content-type') ?? '' });
@@ -92,14 +93,23 @@ test('the errors of a proxy end neither the polling nor the set-up', async (cont
       await shows(page, `Something other than the service has answered, with status ${status}`);
       expect(await text(page, 'headline')).toBe('No answer from Onboard');
     }
+    const failsAtSignIn = async (button: string, place: string): Promise<void> => {
+      signsIn = true;
+      await click(page, button);
+      await expect.poll(() => text(page, place), { timeout: 60_000 }).toContain('has answered, with status 200');
+      expect(await isDisabled(page, button)).toBe(false);
+      signsIn = false;
+    };
+    await shows(page, 'Your policy knows this machine');
+    await failsAtSignIn('make', 'refused');
     expect(await makeKeys(page)).toMatch(/^0[23][0-9a-f]{64}$/);
+    await failsAtSignIn('finish', 'not-finished');
   });
 }, 180_000);
 
 test('a join needs a root, words its failures, and keeps its warning', async (context) => {
   const source = await Replica.onboarding([], { core: { identity: { trust_domain: 'a.example' } } });
   const root = await source.makeKeys();
-  await source.openWindow();
   const [unpinned, pinned] = [
     await Replica.onboarding([]),
     await Replica.onboarding([], { core: { expected_root: root } }),
@@ -119,6 +129,9 @@ test('a join needs a root, words its failures, and keeps its warning', async (co
     await shows(page, 'The last attempt failed');
     expect(await text(page, 'not-joined')).toMatch(/it speaks no TLS, like a KMS that waits in Onboard mode$/);
 
+    await joining(source.url, root);
+    await shows(page, 'The handover window of that KMS is closed. Ask its administrator to open it');
+    await source.openWindow();
     await joining(source.url, ` 0x${root.toUpperCase()} `);
     await shows(page, 'It has its root keys');
     await reload(page);
@@ -130,5 +143,27 @@ test('a join needs a root, words its failures, and keeps its warning', async (co
     await joining(source.url, root);
     await shows(page, 'It has its root keys');
     expect(await all(page)).not.toContain('add that setting');
+  });
+}, 180_000);
+
+test('a join that somebody has forestalled does not look like a success', async (context) => {
+  const kms = await Replica.onboarding([]);
+  await onPage(context, kms, kms, async (page) => {
+    await shows(page, 'Your policy knows this machine');
+    await enter(page, 'source', 'https://127.0.0.1:1');
+    await enter(page, 'expected', `02${'ab'.repeat(32)}`);
+    // The page cannot ask for the status between this call and the click.
+    await page.evaluate(`{
+      const request = new XMLHttpRequest();
+      request.open('POST', '/prpc/Onboard.Bootstrap?json', false);
+      request.send('{"domain":"localhost"}');
+      document.getElementById('take').click();
+    }`);
+    await shows(page, 'The last attempt failed');
+    expect(await text(page, 'headline')).toBe('This KMS has other root keys');
+    expect([await isDisabled(page, 'finish'), (await all(page)).includes('Keep this')]).toEqual([true, false]);
+    await expectAccessible(page, 'onboard-other-keys');
+    await reload(page);
+    await shows(page, 'It has its root keys');
   });
 }, 180_000);

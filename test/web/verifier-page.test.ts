@@ -241,7 +241,7 @@ test(
       await enter(page, 'accept', 'simulated');
       expect(await expecting({ strict: false })).toMatchObject({
         state: 'refused',
-        notes: expect.stringContaining('give “recording” in “Findings to accept”'),
+        notes: expect.stringContaining('give recording in “Findings to accept”'),
       });
       await expectAccessible(page, 'verifier-saved');
 

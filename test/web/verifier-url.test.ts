@@ -99,6 +99,8 @@ test('from a static host: one request on the click, and a verdict that lasts as 
     await page.evaluate("document.querySelector('#expect + button').click()");
     expect(await page.evaluate('document.body.innerText')).not.toMatch(/Genuine|Passed|Instance id/);
     expect((await pressVerify(page)).headline).toBe('Refused: too little to compare with');
+    expect(await page.evaluate("document.getElementById('verdict').offsetHeight"), 'on a phone').toBeLessThan(667);
+    expect(await page.evaluate("document.getElementById('accept').checkVisibility()")).toBe(true);
     await expectAccessible(page, 'verifier-refused');
     await enter(page, 'accept', 'any-application, any-os-image');
     expect(await pressVerify(page)).toMatchObject({
@@ -194,9 +196,34 @@ test('where the browser may not read the address, the visitor fetches evidence f
     });
 
     // The next request has a new challenge, which the old response does not answer.
-    await enter(page, 'response', '');
-    await pressVerify(page);
+    expect((await pressVerify(page)).headline).toBe('');
+    expect(await copied(page, 'curl')).not.toBe(command);
     await enter(page, 'response', response);
     expect((await pressVerify(page)).headline).toBe('Refused: challenge not accepted');
+  });
+}, 180_000);
+
+test('its advice fits the files that are chosen, and the platform', async (context) => {
+  needChromium(context);
+  const { machine, folder, app, fill, file } = await startApplication();
+  await withPage(file, join(folder, 'browser'), async (page) => {
+    const expected = JSON.parse(readFileSync(join(folder, 'expect.json'), 'utf8'));
+    writeFileSync(join(folder, 'other.json'), JSON.stringify({ ...expected, osImages: ['ab'.repeat(32)] }));
+    await fill(page, app.url);
+    await choose(page, 'roots', machine.trust.roots);
+    await enter(page, 'accept', 'simulated');
+    await choose(page, 'expect', [join(folder, 'other.json')]);
+    expect(await pressVerify(page)).toMatchObject({
+      state: 'refused',
+      notes: expect.not.stringContaining('Choose a file with measurements'),
+    });
+
+    // That is all which an agent with `public_tcbinfo: false` shows.
+    const { quote } = await new DstackClient(machine.agent.directory.dstackSock).getQuote('a');
+    await choose(page, 'expect', [join(folder, 'expect.json')]);
+    await click(page, 'from-saved');
+    await enter(page, 'pasted', quote);
+    const { notes } = await pressVerify(page);
+    expect([notes.includes('lacks the event log'), notes.includes('Nitro')]).toEqual([true, false]);
   });
 }, 180_000);

@@ -1,4 +1,4 @@
-import { ask, caKeyEnd, element, shellWord, show, showValues, showWords } from './parts.js';
+import { ask, caKeyEnd, element, shellWord, show, showValues, showWords, watch } from './parts.js';
 
 const NAMES = {
   app_id: 'Application',
@@ -38,32 +38,53 @@ const KEY_PROVIDERS = {
 /** The device id of a machine that cannot see its own. The KMS sees another, so this one must not be registered. */
 const HASH_OF_NOTHING = 'e3b0c44298fc1c149afbf4c8996fb92427ae41e4649b934ca495991b7852b855';
 
-async function start() {
+/** The JSON of what each part shows. A part is drawn again only when that changes, so a selection in it stays. */
+const drawn = new Map();
+
+function draw(part, facts) {
+  const json = JSON.stringify(facts);
+  if (drawn.get(part) !== json) part(facts);
+  drawn.set(part, json);
+}
+
+async function look() {
   const { isOk, json, problem } = await ask('/status.json');
   if (!isOk) throw new Error(problem);
-  const { key_provider, ...status } = json;
+  const { key_provider, containers, shows_logs, system, app_compose, events, ...status } = json;
   const name = status.app_name.trim() || 'An application without a name';
   document.title = name;
   show('headline', name);
   show('reason', sentences(status).join(' '));
-  element('verdict').className = `verdict ${status.development ? 'unproven' : ''}`;
+  element('verdict').className = `verdict ${stateOf(status)}`;
   showCommand(status);
-  showIdentity({ ...status, key_provider: readableProvider(key_provider) });
-  showContainers(status);
-  showSystem(status.system);
-  showCompose(status.app_compose);
-  showEvents(status.event_log === '' ? [] : JSON.parse(status.event_log));
+  draw(showIdentity, { ...status, key_provider: readableProvider(key_provider) });
+  draw(showContainers, { containers, shows_logs });
+  draw(showSystem, system);
+  draw(showCompose, app_compose);
+  draw(showEvents, events);
+  element('no-events').hidden = events.length > 0 || !status.shows_measurements;
   element('content').hidden = false;
 }
 
-function sentences({ platform, development, unhealthy }) {
-  const ill = unhealthy.map(({ name, status }) => `${name} (${status})`).join(', ');
+function stateOf({ development, health, concerns }) {
+  if (health?.healthy === false) return health.error === '' ? 'refused' : 'unproven';
+  return development || concerns.length > 0 ? 'unproven' : '';
+}
+
+function sentences({ platform, development, health, concerns }) {
   return [
     development
       ? `It runs on a development system that imitates ${platform}: what it signs proves nothing.`
       : `It says that it runs in a confidential machine with ${platform}, which its host cannot look into.`,
-    ...(ill === '' ? [] : [`Not healthy: ${ill}.`]),
+    ...(health === null ? [] : [healthSentence(health)]),
+    ...concerns.map((concern) => `Warning: ${concern}.`),
   ];
+}
+
+function healthSentence({ healthy, unhealthy, error }) {
+  if (error !== '') return `Its health is unknown: ${error}.`;
+  const ill = unhealthy.map(({ name, status }) => `${name} (${status})`).join(', ');
+  return healthy ? 'It is healthy.' : `It is not healthy${ill === '' ? '' : `: ${ill}`}.`;
 }
 
 /** The command holds nothing that the machine says about its code: that is what it is there to check. */
@@ -96,10 +117,11 @@ function showIdentity(status) {
 }
 
 function showContainers({ containers, shows_logs }) {
-  element('containers').hidden = containers.length === 0;
+  element('containers').hidden = containers?.length === 0;
+  element('no-list').hidden = containers !== null;
   showValues(
     'container-values',
-    containers.map(({ name, status }) => [name, status]),
+    (containers ?? []).map(({ name, status }) => [name, status]),
   );
   for (const row of element('container-values').children) {
     const name = row.firstChild.textContent;
@@ -177,25 +199,25 @@ function readableProvider(json) {
   return id === '' ? provider : `${provider}; ${what} ends in ${caKeyEnd(id)}`;
 }
 
-/** Events of the firmware have no name. */
 function showEvents(events) {
-  const named = events.filter(({ event }) => event !== '');
-  element('log').hidden = named.length === 0;
+  element('log').hidden = events.length === 0;
   showValues(
     'events',
-    named.map(({ event, event_payload }) => [event, readable(event_payload)]),
+    events.map(({ name, payload }) => [name, readable(payload)]),
   );
 }
 
-/** Text where the payload is text, otherwise hex. */
+/** Text where the payload is printable UTF-8, otherwise hex. */
 function readable(hex) {
-  const bytes = (hex.match(/../g) ?? []).map((byte) => Number.parseInt(byte, 16));
-  return bytes.length > 0 && bytes.every((byte) => byte >= 0x20 && byte < 0x7f)
-    ? String.fromCharCode(...bytes)
-    : hex || 'no value';
+  const bytes = Uint8Array.from(hex.match(/../g) ?? [], (byte) => Number.parseInt(byte, 16));
+  const text = new TextDecoder('utf-8', { ignoreBOM: true }).decode(bytes);
+  return /^[^\p{C}\uFFFD]+$/u.test(text) ? text : hex || 'no value';
 }
 
-start().catch((error) => {
+function showFailure(error) {
   element('verdict').className = 'verdict refused';
+  element('content').hidden = true;
   show('reason', `This machine cannot show what it is: ${error.message}`);
-});
+}
+
+watch(() => look().catch(showFailure), 10_000);

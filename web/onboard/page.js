@@ -10,6 +10,14 @@ let shownText = '';
 let openIds = '';
 /** The id of the button whose call is under way. `finish` stays until Onboard has gone. */
 let pressed = null;
+/** Whether this page's last request for root keys has succeeded; null before the first. */
+let hasGotKeys = null;
+
+/** The next step after a refusal with that diagnostic. */
+const STEPS = {
+  HANDOVER_WINDOW_CLOSED:
+    'The handover window of that KMS is closed. Ask its administrator to open it, and then press Join again.',
+};
 
 async function look() {
   const { isOk, response, text, json, problem } = await ask('/status.json');
@@ -46,21 +54,41 @@ function showStatus(answer, text) {
   element('restore').hidden = status.backup_threshold === null || keys !== null;
   element('no-pin').hidden = no_new_root !== null;
   show('threshold', String(status.backup_threshold));
+  const shares = `${status.shares_arrived} of ${status.backup_threshold} shares`;
+  show('shares', `${shares} ${status.shares_arrived === 1 ? 'has' : 'have'} arrived.`);
+  for (const part of document.querySelectorAll('.no-backup')) part.hidden = status.backup_threshold !== null;
   element('on-hardware').hidden = status.simulated;
   element('on-simulator').hidden = !status.simulated;
   showKeys(keys);
   showParts('setup');
   if (pressed === 'finish') return;
+  if (hasOtherKeys()) return showOtherKeys();
   const [ids, reason] = currentSteps(status);
   say('Set up this KMS', reason);
   openSteps(ids);
+}
+
+const typedRoot = () => /^(?:0x)?(0[23][0-9a-f]{64})$/i.exec(element('expected').value.trim())?.[1].toLowerCase();
+
+/** Anybody who reaches Onboard can give it keys, so those that came beside this page's attempt are in doubt. */
+function hasOtherKeys() {
+  const [root, typed] = [status.keys?.k256_pubkey, typedRoot()];
+  if (root === undefined || root === typed || pressed !== null) return false;
+  return hasGotKeys === null ? typed !== undefined : !hasGotKeys;
+}
+
+function showOtherKeys() {
+  const reason = `It has the root ${status.keys.k256_pubkey}, which this page has not asked for. If you have set it up in another way, reload this page. Otherwise do not start it, and begin again with an empty key directory.`;
+  say('This KMS has other root keys', reason, 'refused');
+  element('keep').hidden = true;
+  openSteps(['choice']);
 }
 
 function enableButtons() {
   const { no_new_root, keys } = status;
   element('make').disabled = pressed !== null || keys !== null || no_new_root !== null;
   element('take').disabled = pressed !== null || keys !== null;
-  element('finish').disabled = pressed !== null || keys === null;
+  element('finish').disabled = pressed !== null || keys === null || hasOtherKeys();
 }
 
 /** @param {'setup' | 'ended' | 'nothing'} stage */
@@ -158,14 +186,16 @@ async function call(button, label, errorId, method, message) {
   enableButtons();
   show(errorId, '');
   show(button, label);
-  const { response, problem } = await ask(`/prpc/Onboard.${method}?json`, message);
+  const { isOk, problem } = await ask(`/prpc/Onboard.${method}?json`, message);
   show(button, usual);
-  if (response?.ok && button === 'finish') return say('Starting the KMS …', 'It opens its port anew, with HTTPS.');
-  pressed = null;
+  if (isOk && button === 'finish') return say('Starting the KMS …', 'It opens its port anew, with HTTPS.');
+  if (button !== 'finish') hasGotKeys = isOk;
+  [pressed, shownText] = [null, ''];
   // This comes first, because a new state clears all errors.
   await look();
   enableButtons();
-  if (!response?.ok) show(errorId, `The last attempt failed: ${problem}`);
+  const step = Object.entries(STEPS).find(([code]) => problem.includes(`[${code}]`))?.[1];
+  if (!isOk) show(errorId, `The last attempt failed: ${step ?? problem}`);
 }
 
 /** Leaves only the name in that field, so that the operator sees what is used. */
@@ -179,7 +209,7 @@ element('bootstrap').addEventListener('submit', async (event) => {
 element('join').addEventListener('submit', async (event) => {
   event.preventDefault();
   // Onboard takes an empty value for any root.
-  const root = /^(?:0x)?(0[23][0-9a-f]{64})$/i.exec(element('expected').value.trim())?.[1];
+  const root = typedRoot();
   if (root === undefined) return show('not-joined', 'A root public key has 66 hex digits, and begins with 02 or 03.');
   const message = {
     source_url: element('source').value.trim(),

@@ -38,18 +38,15 @@ function refuseIncompleteFields() {
 
 /** Aborted when its inputs change. */
 let running = new AbortController();
-/** The challenge in the link for the visitor. It stays until it was answered, since that link may be open already. */
-let byHand = { challenge: newChallenge(), isAnswered: false };
+/** The challenge in the link for the visitor. It stays until a verdict, since that link may be open already. */
+let challengeByHand = newChallenge();
 
 async function readSource() {
   if (element('from-saved').checked) {
     const evidence = pasted('pasted') ?? (await file('evidence'))?.bytes ?? new Uint8Array();
     return { evidence, challenge: value('challenge'), reportData: value('report-data') };
   }
-  const response = pasted('response');
-  if (response === undefined && byHand.isAnswered) forgetRequestByHand();
-  byHand.isAnswered = response !== undefined;
-  return { url: value('url'), challenge: byHand.challenge, response };
+  return { url: value('url'), challenge: challengeByHand, response: pasted('response') };
 }
 
 async function readForm() {
@@ -106,7 +103,10 @@ async function verify() {
     show('own-address', location.origin);
     element('own-agent').hidden = false;
   }
-  if (shown.verdict && !byHand.isAnswered) forgetRequestByHand();
+  // A challenge serves one verdict, or an old response would pass as fresh.
+  if (shown.verdict) forgetRequestByHand();
+  // The next steps name fields of that section.
+  if (shown.verdict?.nextSteps.length) element('accept').closest('details').open = true;
   showResult(shown);
   element('verdict').scrollIntoView();
 }
@@ -122,7 +122,7 @@ function offerRequestByHand(url) {
 }
 
 function forgetRequestByHand() {
-  byHand = { challenge: newChallenge(), isAnswered: false };
+  challengeByHand = newChallenge();
   element('by-hand').hidden = true;
   element('response').value = '';
 }

@@ -159,6 +159,7 @@ export function createAgentServices(inputs: AgentServicesInputs): AgentServices 
     getInfo: getPublicInfo,
     getPage,
     getHealth: inputs.getHealth,
+    getConcerns: inputs.getConcerns,
     listContainers: () => listed.get(),
     readSystem,
     compose,

@@ -90,6 +90,7 @@ export async function openOnboardLife(
     kmsPort: rpc.port === onboard.port ? null : rpc.port,
     simulated: trustsSimulatedHardware(config),
     backupThreshold: config.backup?.threshold ?? null,
+    sharesArrived: () => restore.sharesArrived,
   });
   const restore = new Restore({
     ...config,

@@ -16,14 +16,15 @@ export interface AgentStatusOptions {
   readonly getInfo: () => Promise<InstanceInfo>;
   readonly getPage: GetAttestationPage;
   readonly getHealth: () => Health;
+  readonly getConcerns: () => readonly string[];
   readonly listContainers: () => Promise<readonly ContainerSummary[]>;
   readonly readSystem: () => Promise<SystemFigures>;
-  readonly compose: Pick<AppCompose, 'publicTcbinfo' | 'publicLogs' | 'publicSysinfo'>;
+  readonly compose: Pick<AppCompose, 'publicTcbinfo' | 'publicLogs' | 'publicSysinfo' | 'healthCheck'>;
 }
 
 /** `GET /status.json`: all that the agent's page shows, as far as the compose file and the scopes of the request go. */
 export function agentStatusUrl(options: AgentStatusOptions): PlainRoute {
-  const { publicTcbinfo, publicLogs, publicSysinfo } = options.compose;
+  const { publicTcbinfo, publicLogs, publicSysinfo, healthCheck } = options.compose;
   return {
     procedure: 'plain/agent-status',
     verb: 'GET',
@@ -33,7 +34,7 @@ export function agentStatusUrl(options: AgentStatusOptions): PlainRoute {
       const [info, page, containers, system] = await Promise.all([
         options.getInfo(),
         options.getPage(null, ''),
-        options.listContainers().catch(() => []),
+        options.listContainers().catch(() => null),
         publicSysinfo ? options.readSystem() : null,
       ]);
       const { app } = info;
@@ -51,14 +52,16 @@ export function agentStatusUrl(options: AgentStatusOptions): PlainRoute {
         shows_measurements: publicTcbinfo,
         platform: PLATFORM_NAMES[page.platform],
         development: page.development,
-        event_log: page.eventLog,
+        events: page.runtimeEvents.map(({ event, payload }) => ({ name: event, payload: hex(payload) })),
         certificate_end: info.appCert === '' ? null : certificateEnd(info.appCert),
-        unhealthy: options.getHealth().unhealthy,
-        containers: (may('guest:containers') ? containers : []).map((container) => ({
-          name: container.names[0]?.replace(/^\//, '') ?? container.id,
-          state: container.state,
-          status: container.status,
-        })),
+        health: healthCheck !== null && may('guest:health') ? options.getHealth() : null,
+        concerns: may('guest:health') ? options.getConcerns() : [],
+        containers:
+          (may('guest:containers') ? containers : [])?.map((container) => ({
+            name: container.names[0]?.replace(/^\//, '') ?? container.id,
+            state: container.state,
+            status: container.status,
+          })) ?? null,
         shows_logs: publicLogs && may('guest:logs'),
         system: system === null || !may('guest:metrics') ? null : systemJson(system),
       });

@@ -30,14 +30,22 @@ export function refuseCleartext(socket: Socket, first: Buffer, advice: Cleartext
   socket.once('close', () => timers.forEach(clearTimeout));
   // Closing with unread bytes resets the connection, and the client loses the response.
   socket.resume();
+  const head = first.toString('latin1', 0, 2048);
+  const browsersHost = /\naccept: *text\/html/i.test(head) ? /\nhost: *([\w.:[\]-]+)\r/i.exec(head)?.[1] : undefined;
   if (first.subarray(0, PREFACE.length).equals(PREFACE)) {
     socket.write(frame(SETTINGS, ''));
     timers.push(setTimeout(() => socket.writable && socket.end(frame(GOAWAY, GOAWAY_FIELDS + text)), CALL_MS));
-  } else if (/\nconnect-protocol-version:/i.test(first.toString('latin1', 0, 2048)))
+  } else if (/\nconnect-protocol-version:/i.test(head))
     // `internal` is the code that Connect derives from status 400.
     socket.end(badRequest('application/json', JSON.stringify({ code: 'internal', message: text })));
+  else if (browsersHost !== undefined) socket.end(badRequest('text/html', linkTo(browsersHost), advice?.headers));
   else socket.end(badRequest('text/plain; charset=utf-8', `${text}\n`, advice?.headers));
 }
+
+/** @param host has no character that HTML treats specially */
+const linkTo = (host: string): string =>
+  '<!doctype html><html lang="en"><meta name="viewport" content="width=device-width"><title>HTTPS only</title>' +
+  `<p>This address speaks HTTPS only. Go on to <a href="https://${host}/">https://${host}/</a>.</p></html>\n`;
 
 function badRequest(type: string, body: string, more: CleartextAdvice['headers'] = {}): string {
   const headers = {

@@ -80,6 +80,12 @@ export class Restore {
     this.#options = options;
   }
 
+  /** The most shares that have arrived of one backup. */
+  get sharesArrived(): number {
+    const byBackup = Map.groupBy(this.#shares.values(), (share) => share.backupId);
+    return Math.max(0, ...byBackup.values().map(({ length }) => length));
+  }
+
   /** The key to encrypt shares to, with fresh evidence for it. @throws ServiceError, EvidenceSourceError */
   async attestedKey(
     challenge: Uint8Array,
@@ -126,7 +132,6 @@ export class Restore {
       );
       const rootEpoch = Math.max(named, served.rootEpoch);
       await onboarding.restore(keys, { backupId: id, holders, domain, rootEpoch, warnings }, served);
-      for (const warning of warnings) log.warn({ backupId: id }, `restore: ${warning}`);
       this.#shares.clear();
       this.#key = null;
       return { holders, otherHolders, restored: true, ...(warnings.length > 0 && { warnings }) };

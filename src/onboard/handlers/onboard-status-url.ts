@@ -16,6 +16,7 @@ export interface OnboardStatusOptions {
   readonly simulated: boolean;
   /** Number of holders who can restore a backup together; null without holders. */
   readonly backupThreshold: number | null;
+  readonly sharesArrived: () => number;
 }
 
 /** `GET /status.json`: all that the Onboard page shows. It changes nothing. */
@@ -37,6 +38,7 @@ export function onboardStatusUrl(options: OnboardStatusOptions): PlainRoute {
         kms_port: kmsPort,
         simulated,
         backup_threshold: backupThreshold,
+        shares_arrived: options.sharesArrived(),
       });
     },
   };
