@@ -66,7 +66,7 @@ groups:
         expr: dstack_kms_policy_unusable_seconds > 60
         labels: { severity: critical }
         annotations:
-          summary: A policy file is unusable, and releases stop after its grace period. The log of this instance says why.
+          summary: A policy file is unusable, so it allows nothing. The log of this instance says why.
       # An alert on a single event looks between two scrapes, across a gap in scraping, and before a process's first scrape.
       - alert: DstackKmsRootKeysReleased
         expr: |

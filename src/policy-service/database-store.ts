@@ -43,11 +43,13 @@ interface Loaded {
   readonly id: string;
   /** An error for a row that must not decide. */
   readonly reading: PolicyReading | PolicyError;
-  readonly hasMistakes: boolean;
+  readonly concerns: readonly Concern[];
+  /** When a row was read of which a whole part cannot be used. */
+  readonly unusableSince?: number;
 }
 
 /**
- * Asks the database for its newest revision before every answer, and has no grace period. Callers who come during a
+ * Asks the database for its newest revision before every answer. Callers who come during a
  * question share the next one, so nobody gets what was read before they asked.
  */
 export class DatabaseStore implements PolicyStore {
@@ -83,7 +85,7 @@ export class DatabaseStore implements PolicyStore {
 
   concerns(): Concern[] {
     if (this.#failure !== null) return [this.#failure.error instanceof PolicyWentBack ? 'went-back' : 'database'];
-    return this.#loaded?.hasMistakes ? ['mistake'] : [];
+    return [...(this.#loaded?.concerns ?? [])];
   }
 
   missedRevision(): Revision | null {
@@ -92,7 +94,8 @@ export class DatabaseStore implements PolicyStore {
   }
 
   unusableSeconds(): number {
-    return this.#failure === null ? 0 : (this.#now() - this.#failure.since) / 1000;
+    const since = this.#failure?.since ?? this.#loaded?.unusableSince;
+    return since === undefined ? 0 : (this.#now() - since) / 1000;
   }
 
   close(): Promise<void> {
@@ -162,7 +165,7 @@ export class DatabaseStore implements PolicyStore {
     const isInLineage = mayDescendFrom(json);
     const follows = (earlier: Revision): boolean => isInTable(earlier) && isInLineage(earlier);
     const [before, revision] = [this.#served, { number, hash: content }];
-    const refused = (reading: PolicyError): Loaded => ({ id, reading, hasMistakes: false });
+    const refused = (reading: PolicyError): Loaded => ({ id, reading, concerns: [] });
     const lacks = (missed: Revision): Loaded => {
       this.#missed = missed;
       const text = withLostRevision(`the policy database ${lackOf(missed, revision)}`, missed);
@@ -185,6 +188,9 @@ export class DatabaseStore implements PolicyStore {
     this.#log.info({ revision: number, author, sha256 }, 'the policy has a new revision');
     if (mistakes !== '') this.#log.warn({ error: mistakes }, 'entries of the policy are malformed and allow nothing');
     const problem = new PolicyError('BACKEND_ANSWER_INVALID', `revision ${number}: ${mistakes}`);
-    return { id, reading: { read: () => parts, sha256, problem, revision, follows }, hasMistakes: mistakes !== '' };
+    const reading = { read: () => parts, sha256, problem, revision, follows };
+    if (Object.values(parts).includes(null))
+      return { id, reading, concerns: ['stale', 'malformed'], unusableSince: this.#now() };
+    return { id, reading, concerns: mistakes === '' ? [] : ['mistake'] };
   }
 }

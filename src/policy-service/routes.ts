@@ -87,10 +87,12 @@ export function policyRoutes(store: PolicyStore, endings: () => readonly EndingC
   const route = routeWith(store, () => ({ ...troubles(), [REMEMBERED_MEMBER]: store.missedRevision() ?? undefined }));
   return [
     route('GET', '/', (served) => served.describe()),
-    route('GET', '/health', async (served) => {
-      served.assertWhole();
-      return { status: troubles().concerns?.[0] ?? 'ok' };
-    }),
+    ...['/health', '/ready'].map((path) =>
+      route('GET', path, async (served) => {
+        served.assertWhole();
+        return { status: troubles().concerns?.[0] ?? 'ok' };
+      }),
+    ),
     { ...route('GET', '/app/', async (served, { path }) => served.appEpochs(appIdIn(path))), withName: true },
     route('GET', '/sevSnpTcbRequirements', (served) => served.snpMinimum()),
     route('POST', '/authorizeApp', (served, request) => served.authorize(questionIn('app', request))),

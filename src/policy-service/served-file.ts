@@ -66,7 +66,9 @@ export class ServedFile {
 
   /** The marks of leaks, by application. The first page follows the last. */
   leaks(page: number): object {
-    const marks = [...leakMarksOf(this.#file.read().apps ?? new Map())];
+    const { apps } = this.#file.read();
+    if (apps === null) throw this.#file.problem;
+    const marks = [...leakMarksOf(apps)];
     const pages = Math.ceil(marks.length / MARKS_PER_PAGE);
     return { leaks: Object.fromEntries(marks.filter((_, at) => at % pages === page % pages)) };
   }

@@ -86,7 +86,7 @@ it.each([
   [true, 'auto'],
   [false, 'bootAuth'],
 ])(
-  'a KMS with self-authorization %s and calls = %s shows every concern, and goes on giving keys',
+  'a KMS with self-authorization %s and calls = %s shows every concern, and gives keys while the file can be read',
   async (isEnforced, calls) => {
     const end = inDays(1);
     const [lasting, ending] = [issued(inDays(90)), issued(end)];
@@ -123,9 +123,13 @@ it.each([
     kms.policy = JSON.stringify({ ...others, apps: { ...apps, ...mistaken } });
     await shows('warning', /has a mistake.*renew the certificate/, 'failed');
     kms.policy = '{';
-    await shows('warning', /cannot use its file.*renew the certificate/, 'failed');
+    const unusable = { status: 'failed', detail: expect.stringMatching(/is not valid JSON.*renew the certificate/) };
+    await expect.poll(check, SETTLED).toMatchObject(unusable);
+    await expect(kms.key(app)).rejects.toThrow();
     writeFileSync(kms.path('images.json'), '{');
-    await expect.poll(check, SETTLED).toMatchObject({ detail: expect.stringMatching(/images\.json.*alone.*renew/) });
+    await expect
+      .poll(check, SETTLED)
+      .toMatchObject({ detail: expect.stringMatching(/images\.json.*not valid JSON.*renew/) });
 
     kms.policy = sound;
     writeFileSync(kms.path('images.json'), '{}');

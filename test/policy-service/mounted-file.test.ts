@@ -65,8 +65,8 @@ it.for<[string, (path: string) => unknown]>([
   expect(await ask('/health')).toContain('"status":"ok"');
   first(outside);
   await revokeIn(outside);
-  expect(await ask('/health')).toContain('"status":"stale"');
-  expect(await ask('/file/app', NOBODY)).toMatch(/"allowed".*"concerns":\["stale"]/);
+  expect(await ask('/health')).toContain('"concerns":["stale","unreadable"]');
+  expect(await ask('/file/app', NOBODY)).not.toContain('"allowed"');
   expect(Number(/^dstack_kms_policy_unusable_seconds (.*)/m.exec(await ask('/metrics'))?.[1])).toBeGreaterThan(0);
   await expect.poll(() => log.map(({ error }) => error).join(), SETTLED).toContain(REPLACED);
 });
@@ -90,17 +90,16 @@ it.for([['list'], ['serve', '--listen', '127.0.0.1:0']])(
   },
 );
 
-it('a KMS warns of such a file, and stops when its grace is over', { timeout: 120_000 }, async (context) => {
+it('a KMS stops at such a file', { timeout: 120_000 }, async (context) => {
   const { outside, inside } = await twoSides();
   fs.writeFileSync(outside, '{}');
-  const core = { ...STANDALONE, auth_api: { type: 'file', file: { path: inside, grace_period: 5 } } };
+  const core = { ...STANDALONE, auth_api: { type: 'file', file: { path: inside } } };
   const kms = new Replica({ core });
   await kms.spawn({ program: mounting(context, outside, inside) });
   const said = async (): Promise<string> => (await kms.complaints()).join('\n');
   await expect.poll(said, SETTLED).not.toMatch(/policy|root keys/);
   fs.writeFileSync(`${outside}.new`, '{}');
   fs.renameSync(`${outside}.new`, outside);
-  await expect.poll(said, SETTLED).toMatch(new RegExp(`^warning .*${REPLACED}`, 'm'));
   await expect.poll(said, SETTLED).toMatch(new RegExp(`^failed .*${REPLACED}`, 'm'));
 });
 
@@ -125,8 +124,8 @@ it('follows the swaps of a ConfigMap, which delete the earlier file', async () =
 
 // The name of an open file below /dev/fd has no entry among the mounts, so only its link count can tell anything.
 it.for([
-  ['never counted any', true, 'ok'],
-  ['has lost its last', false, 'stale'],
+  ['never counted any', true, '"status":"ok"'],
+  ['has lost its last', false, '"stale"'],
 ] as const)('judges a file without links that %s', async ([, isUnlinkedFirst, status], { skip }) => {
   skip(process.platform !== 'linux', 'needs the /dev/fd of Linux');
   const { outside } = await twoSides();
@@ -137,5 +136,5 @@ it.for([
   fs.rmSync(outside, { force: true });
   fs.appendFileSync(policy, '\n');
   expect(fs.statSync(policy).nlink).toBe(0);
-  expect(await ask('/health')).toContain(`"status":"${status}"`);
+  expect(await ask('/health')).toContain(status);
 });

@@ -52,19 +52,17 @@ it.each([
   await expect(serving(json, options)).rejects.toThrow(cause);
 });
 
-it('keeps the last valid version for ten minutes, and shows that', async () => {
+it('decides nothing by a file that is no JSON, and shows that', async () => {
   let time = 0;
   const { policy, ask } = await serving(withApp({}), { now: () => time });
   expect(await ask('/health')).toMatch(/^200 .*"ok"/);
   writeFileSync(policy, '{');
-  await ask('/');
-  time = 599_000;
-  expect(await ask('/health')).toMatch(/^200 .*"stale"/);
-  expect(await ask('/file/app', NOBODY)).toContain('"allowed"');
-  expect(await ask('/metrics')).toContain('dstack_kms_policy_unusable_seconds 599');
-  time = 600_000;
+  time = 2_000;
   expect(await ask('/file/app', NOBODY)).toMatch(/^503/);
-  expect(await ask('/health')).toMatch(/^503/);
+  expect(await ask('/file/leaks', { page: 0 })).toMatch(/^503/);
+  expect(await ask('/health')).toMatch(/^503 .*"stale","not-json"/);
+  time = 7_000;
+  expect(await ask('/metrics')).toContain('dstack_kms_policy_unusable_seconds 5');
 });
 
 it('shows an application that is listed twice, as does a KMS that reads the file', async () => {

@@ -123,7 +123,7 @@ it('a file and the service decide alike, through a sequence of good and broken p
   const now = (): number => time;
   const service = await startPolicyService({ policy: path, host: '127.0.0.1', port: 0, now });
   onTestFinished(() => service.stop());
-  const file = new FilePolicy(new WatchedJsonFile({ path, graceMs: 600_000, log: SILENT, now }, POLICY_FORMAT));
+  const file = new FilePolicy(new WatchedJsonFile({ path, log: SILENT, now }, POLICY_FORMAT));
   const remote = createWebhookPolicy({ url: service.url, version: '0.4.0', now });
   const seen: unknown[] = [];
   for (let run = 0; run < RUNS; run++) {

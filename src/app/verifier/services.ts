@@ -1,25 +1,27 @@
-import type { KnownImages } from '../../attestation/appraisal/known-images.js';
 import { VerifierCache } from '../../attestation/evidence/verifier-cache.js';
 import type { TrustRoots } from '../../attestation/trust-roots.js';
 import { logEnvironmentProxy } from '../../http/client/route.js';
 import { HttpClient } from '../../http/client/client.js';
 import { type Schedule, senderTurns } from '../../lib/async/sender-turns.js';
 import { WatchedJsonFile } from '../../lib/config/watched-json-file.js';
+import { LOOK_MS } from '../../lib/config/write-in-place.js';
 import { ConfigError } from '../../lib/errors/config-error.js';
 import { whyCacheUnwritable } from '../../lib/files/why-unwritable.js';
 import { type Log, SILENT } from '../../lib/log/log.js';
 import type { Metric } from '../../lib/metrics/metric.js';
 import { trustRoots } from '../../verifier/config/trust.js';
 import type { VerifierConfig } from '../../verifier/config/verifier-config.js';
-import { IMAGES_FORMAT, KnownImagesFile, NO_KNOWN_IMAGES } from '../../verifier/images/known-images-file.js';
+import {
+  type ImageParts,
+  IMAGES_FORMAT,
+  KnownImagesFile,
+  NO_KNOWN_IMAGES,
+} from '../../verifier/images/known-images-file.js';
 import { NamedImages } from '../../verifier/images/named-images.js';
 import type { Judge } from '../../verifier/judge.js';
 import { VerdictMetrics } from '../../verifier/verdict-metrics.js';
 import { createCollateralSources } from '../collateral-sources.js';
 import { gpuAnswers } from './gpu-answers.js';
-
-/** Milliseconds for which the last valid list of known images stays in force when its file becomes unusable. */
-const IMAGES_GRACE_MS = 600_000;
 
 /** Ordinary evidence takes a few milliseconds. After longer work, others get as much of the main thread as it took. */
 export const verifierTurns = (): Schedule => senderTurns(1, { ordinaryMs: 5 });
@@ -54,7 +56,9 @@ export function createVerifierServices(config: VerifierConfig, overrides: Verifi
   const { attestation, peerShare } = config;
   logEnvironmentProxy(environment, log);
   const roots = overrides.roots ?? trustRoots(attestation.rootCa, log, true);
-  const known = knownImagesIn(config.knownMeasurements, log);
+  const imagesFile = config.knownMeasurements === null ? null : watchImages(config.knownMeasurements, log);
+  const known = imagesFile === null ? NO_KNOWN_IMAGES : new KnownImagesFile(imagesFile);
+  let timer: NodeJS.Timeout | undefined;
   const kept = createCollateralSources(attestation, { roots, clock, log, peerShare });
   const { time } = kept;
   const sources = { collateral: kept.collateral, certificates: kept.certificates, amdKdsUrl: attestation.amdKdsUrl };
@@ -83,9 +87,11 @@ export function createVerifierServices(config: VerifierConfig, overrides: Verifi
     },
     verdicts,
     async start() {
+      if (imagesFile !== null) timer = setInterval(() => imagesFile.check(), LOOK_MS).unref();
       await Promise.all([kept.start(), gpus.start(), warnOfUnwritableCaches(config, log)]);
     },
     async close() {
+      clearInterval(timer);
       images.close();
       await Promise.all([kept.close(), http.close()]);
     },
@@ -106,13 +112,9 @@ export async function warnOfUnwritableCaches(config: VerifierConfig, log: Log): 
 }
 
 /** The file is read again whenever it changes. @throws ConfigError when it cannot be used now */
-function knownImagesIn(path: string | null, log: Log): KnownImages {
-  if (path === null) return NO_KNOWN_IMAGES;
-  const file = new WatchedJsonFile(
-    { path, graceMs: IMAGES_GRACE_MS, log, now: () => performance.now() },
-    IMAGES_FORMAT,
-  );
+function watchImages(path: string, log: Log): WatchedJsonFile<ImageParts> {
+  const file = new WatchedJsonFile({ path, log, now: () => performance.now() }, IMAGES_FORMAT);
   const { problem } = file.news();
   if (problem !== null) throw new ConfigError('CONFIG_INVALID', `image.known_measurements: ${problem}`);
-  return new KnownImagesFile(file);
+  return file;
 }

@@ -19,14 +19,14 @@ import { listens, opened } from './responses.js';
 import { typed } from './shell.js';
 import type { Workspace } from './workspace.js';
 import { editPolicy, setRevision } from '../policy/edit.js';
-import { revisionSchema } from '../../kms/authorization/revision.js';
+import { REMEMBERED_MEMBER, revisionSchema } from '../../kms/authorization/revision.js';
 import { z } from 'zod';
 import { type Machine, readMachines } from '../fleet/folder/machines.js';
 import { recordsOf } from '../shared/fleet-folder/records.js';
 
 const refusingService = z.object({
   concerns: z.array(z.string()).refine((concerns) => concerns.includes('went-back')),
-  policyRevision: revisionSchema,
+  [REMEMBERED_MEMBER]: revisionSchema,
 });
 
 /** The exit status of `dstack fleet` where a person must act. */
@@ -105,7 +105,7 @@ export class PracticeFleet {
       .then((response) => response.json())
       .catch(() => null)
       .finally(() => client.close());
-    const inForce = refusingService.safeParse(health).data?.policyRevision;
+    const inForce = refusingService.safeParse(health).data?.[REMEMBERED_MEMBER];
     if (inForce === undefined) return;
     const edit = await editPolicy(this.#workspace.paths.policy, (policy) => {
       if (policy.number === inForce.number && !policy.follows(inForce)) setRevision(policy, inForce.number + 1);

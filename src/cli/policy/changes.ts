@@ -15,7 +15,7 @@ export function allowKms(policy: PolicyDocument, measurement: string, osImage?: 
 }
 
 export function revokeKms(policy: PolicyDocument, measurement: string): void {
-  // A malformed entry may hide the measurement, while its last valid version is still in force.
+  // A malformed entry may hide the measurement, which would be allowed again once that is corrected.
   if (!policy.remove(['kms', 'mrAggregated'], measurement)) partOf(policy, 'kms');
 }
 

@@ -17,11 +17,7 @@ const SHOWN_EMPTY = new Set([
 ]);
 
 /** A policy file for people. Fields keep their names, since those are what a person edits. */
-export async function overview(
-  path: string,
-  { general, statuses, kms, apps }: PolicyParts,
-  revision: number,
-): Promise<string[]> {
+export async function overview(path: string, { general, kms, apps }: PolicyParts, revision: number): Promise<string[]> {
   // Names are a courtesy: a damaged file elsewhere must not hide the policy.
   const found = await Promise.allSettled([projectName(), developmentNames(path)]);
   const names = new Map(found.flatMap((result) => (result.status === 'fulfilled' ? result.value : [])));
@@ -33,7 +29,7 @@ export async function overview(
   );
   return [
     `Policy in ${path}${revision === 0 ? '' : `, revision ${revision}`}`,
-    ...section('Every machine', { ...general, allowedTcbStatuses: statuses }),
+    ...section('Every machine', { ...general }),
     ...section('KMSs, which get the root keys', kms ?? {}),
     ...(entries.length === 0 ? ['', 'No application gets keys.'] : entries.flat()),
   ];

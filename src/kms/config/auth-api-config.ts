@@ -68,8 +68,6 @@ export const authApiTable = z
       .strictObject({
         /** The [policy file](docs/guides/policy.md#policy-file). */
         path: pathOrBlank.default(''),
-        /** For how many seconds the last valid policy holds once the file is unusable, up to 86400. */
-        grace_period: z.number().int().min(0).max(86_400).default(600),
       })
       .prefault({}),
   })
@@ -135,9 +133,7 @@ export function authApiOf(raw: z.infer<typeof authApiTable>) {
       } as const;
     case 'dev':
       return camelCased({ type: 'dev', ...raw.dev });
-    case 'file': {
-      const { grace_period: gracePeriodSeconds, ...settings } = raw.file;
-      return camelCased({ type: 'file', ...settings, gracePeriodSeconds });
-    }
+    case 'file':
+      return camelCased({ type: 'file', ...raw.file });
   }
 }

@@ -5,6 +5,7 @@ export const REMOVED_KMS_SETTINGS: readonly RemovedSetting[] = [
   { key: 'core.profile', step: 'remove it: every default is the safe one' },
   { key: 'core.accept', step: 'remove it, and the KMS names each setting that you then need' },
   { key: 'core.auth_api.chain.insecure_allow_http', step: 'set core.auth_api.insecure_allow_http in its place' },
+  { key: 'core.auth_api.file.grace_period', step: 'remove it: a policy file that cannot be read allows nothing' },
   { key: 'core.handover', value: 'policy', step: 'remove it, or write "insecure-always" for unattended joins' },
   {
     key: 'core.enforce_self_authorization',

@@ -12,6 +12,7 @@ import { createChainPolicy } from './chain/chain-policy.js';
 import { chainMetrics, logReview } from './chain/start.js';
 import { namingDevices } from './device-refusals.js';
 import { FilePolicy, type PolicySource } from './file/file-policy.js';
+import { FAULT_WORDS } from './file/fault-words.js';
 import { NumberedFile } from './file/numbered-file.js';
 import { pinWarnings } from '../health/pin-endings.js';
 import { SeenRevision } from './seen-revision.js';
@@ -19,6 +20,7 @@ import type { SignOfRoot } from './sign-of-root.js';
 import { IMAGES_FORMAT, KnownImagesFile, NO_KNOWN_IMAGES } from '../../verifier/images/known-images-file.js';
 import { POLICY_FORMAT } from './file/policy-format.js';
 import { type FileNews, type Format, type Parts, WatchedJsonFile } from '../../lib/config/watched-json-file.js';
+import { LOOK_MS } from '../../lib/config/write-in-place.js';
 import { Failover } from './webhook/failover.js';
 import { probeWebhook } from './webhook/probe-webhook.js';
 import { concernsIn } from './webhook/service-concerns.js';
@@ -26,11 +28,6 @@ import type { WebhookGeneration } from './webhook/webhook-generation.js';
 import { createWebhookPolicy } from './webhook/webhook-policy.js';
 import type { Problem } from '../health/readiness.js';
 import type { Log } from '../../lib/log/log.js';
-
-/** Milliseconds between two checks of the policy files while nobody requests keys. */
-const LOOK_MS = 5_000;
-/** Seconds the last valid list of known images stays in force when its file becomes unusable. */
-const IMAGES_GRACE_SECONDS = 600;
 
 /** The policy of a KMS: release decisions, key names and known images, with the files they are read from. */
 export interface KmsPolicy {
@@ -53,8 +50,6 @@ export interface KmsPolicy {
   signOfRoot(): Promise<SignOfRoot>;
   /** The mistakes in the files as they were last read, and the concerns in the last answer of a policy service. */
   warnings(): readonly Problem[];
-  /** True while the policy file is unusable, so that its earlier content decides. */
-  isStale?(): boolean;
   metrics(): readonly Metric[];
   /** Stops the periodic checks, after which files are read only for a decision, and downloads of images. */
   close(): void;
@@ -66,16 +61,18 @@ const CALLS: Readonly<Record<WebhookGeneration, string>> = {
   bootAuth: 'the policy service decides by bootAuth, as those before upstream dstack 0.6.4 do',
 };
 
-type Watch = <T extends Parts>(path: string, graceSeconds: number, format: Format<T>) => WatchedJsonFile<T>;
+type Watch = <T extends Parts>(path: string, format: Format<T>) => WatchedJsonFile<T>;
 
 /** @param version for the User-Agent of webhook requests */
 export function createKmsPolicy(config: KmsConfig, version: string, log: Log): KmsPolicy {
   const { attestation, authApi, image } = config;
-  const files: Pick<WatchedJsonFile<Parts>, 'check' | 'missingSeconds' | 'mistakes' | 'news'>[] = [];
+  const files: Pick<WatchedJsonFile<Parts>, 'check' | 'missingSeconds' | 'news'>[] = [];
+  const problems: (() => readonly Problem[])[] = [];
   const now = (): number => performance.now();
-  const watch: Watch = (path, graceSeconds, format) => {
-    const file = new WatchedJsonFile({ path, graceMs: graceSeconds * 1000, log, now }, format);
+  const watch: Watch = (path, format) => {
+    const file = new WatchedJsonFile({ path, log, now }, format);
     files.push(file);
+    problems.push(() => problemsOf(file, format));
     return file;
   };
   const { cacheDir: directory, downloadUrl } = image;
@@ -102,11 +99,7 @@ export function createKmsPolicy(config: KmsConfig, version: string, log: Log): K
     ...policy,
     reload,
     warnings: () => [
-      ...files.flatMap(({ mistakes: detail }): Problem[] =>
-        detail === null
-          ? []
-          : [{ status: 'warning', reason: 'the policy has a mistake', detail, risksRevocation: true }],
-      ),
+      ...problems.flatMap((ofFile) => ofFile()),
       ...(deciding.warnings?.() ?? []),
       ...seenRevision.warnings(),
     ],
@@ -117,6 +110,15 @@ export function createKmsPolicy(config: KmsConfig, version: string, log: Log): K
       imageCache?.close();
     },
   };
+}
+
+function problemsOf<T extends Parts>(file: WatchedJsonFile<T>, format: Format<T>): readonly Problem[] {
+  const { fault, mistakes: detail } = file;
+  if (detail === null) return [];
+  if (fault === null) return [{ status: 'warning', reason: 'the policy has a mistake', detail, risksRevocation: true }];
+  // Some platforms need no list of images.
+  const status = format.name === POLICY_FORMAT.name ? 'failed' : 'warning';
+  return [{ status, reason: `the ${format.name} ${FAULT_WORDS[fault]}`, detail, risksRevocation: true }];
 }
 
 /** Replicas keep their copies of one file in different places. A URL's password and query are left out. */
@@ -153,9 +155,6 @@ function heldAgainst(seen: SeenRevision, numbered: NumberedFile): PolicySource {
     get revision() {
       return numbered.revision;
     },
-    get refused() {
-      return numbered.refused;
-    },
   };
 }
 
@@ -165,7 +164,7 @@ function whoDecides(
   watch: Watch,
   seen: SeenRevision,
   log: Log,
-): Pick<KmsPolicy, 'authorizer' | 'names' | 'assertUsable' | 'signOfRoot' | 'isStale'> &
+): Pick<KmsPolicy, 'authorizer' | 'names' | 'assertUsable' | 'signOfRoot'> &
   Partial<Pick<KmsPolicy, 'forAnybody' | 'warnings' | 'metrics' | 'close'>> {
   switch (config.type) {
     case 'webhook': {
@@ -192,7 +191,6 @@ function whoDecides(
         assertUsable: () => probe.get(),
         signOfRoot: () => service.signOfRoot(),
         warnings: () => [...concernsIn(lastAnswer), ...pinWarnings(config.ca ?? [], Date.now())],
-        isStale: () => concernsIn(lastAnswer).some(({ code }) => code === 'stale'),
       };
     }
     case 'chain': {
@@ -220,21 +218,13 @@ function whoDecides(
         signOfRoot: async () => null,
       };
     case 'file': {
-      const { path, gracePeriodSeconds } = config;
-      const numbered = new NumberedFile((format) => watch(path, gracePeriodSeconds, format), POLICY_FORMAT, log);
+      const numbered = new NumberedFile((format) => watch(config.path, format), POLICY_FORMAT, log);
       const file = new FilePolicy(heldAgainst(seen, numbered));
-      const isStale = (): boolean => numbered.file.missingSeconds > 0;
       return {
         authorizer: file,
         names: file,
-        isStale,
         assertUsable: async () => void (await file.info()),
-        async signOfRoot() {
-          const sign = file.signOfRoot();
-          // Earlier content is in force for a while, and may be from before the first application.
-          if (sign === null && isStale()) throw numbered.file.problem;
-          return sign;
-        },
+        signOfRoot: async () => file.signOfRoot(),
       };
     }
   }
@@ -243,9 +233,7 @@ function whoDecides(
 function imageRules({ image }: KmsConfig, files: ImageCache, seen: SeenImages, watch: Watch): ImageRules {
   const { knownMeasurements, gcpFirmware, insecureAnyAcpiTables } = image;
   const known =
-    knownMeasurements === null
-      ? NO_KNOWN_IMAGES
-      : new KnownImagesFile(watch(knownMeasurements, IMAGES_GRACE_SECONDS, IMAGES_FORMAT));
+    knownMeasurements === null ? NO_KNOWN_IMAGES : new KnownImagesFile(watch(knownMeasurements, IMAGES_FORMAT));
   return {
     known,
     gcpFirmware,

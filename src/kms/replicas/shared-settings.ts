@@ -66,7 +66,6 @@ const WRITTEN_AS: Readonly<Record<string, string>> = {
   tcbGraceSeconds: 'tcb_grace_period',
   gcpFirmware: 'gcp_pcr0',
   insecureAnyAcpiTables: 'insecure_allow_any_acpi_tables',
-  gracePeriodSeconds: 'grace_period',
   maxBlockAgeSeconds: 'max_block_age',
   sevSnpTcbRequirements: 'sev_snp_tcb_requirements_file',
 };

@@ -47,7 +47,6 @@ export interface EpochServices extends RootServices {
     /** The same policy for calls that anybody may make. Its answers may be older. */
     readonly forAnybody?: AppAuthorizer;
     readonly seenRevision: SeenRevision;
-    isStale?(): boolean;
   };
   readonly rules: AdmissionRules;
   readonly served: ServedEpochs;

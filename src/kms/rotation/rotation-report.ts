@@ -37,7 +37,6 @@ export interface ReportSources {
   readonly peers: Pick<EpochComparison, 'look' | 'problemsOf' | 'findings' | 'uncompared'>;
   readonly rules: AdmissionRules;
   readonly logs: EpochLogs;
-  readonly policy: { isStale?(): boolean };
 }
 
 const NO_EPOCHS =
@@ -47,7 +46,6 @@ const PEER_LOST_RECORDS = diagnosed(
   'a peer has lost audit records, so a version with the leaked keys might not be blocked',
   'PEER_LOST_AUDIT_RECORDS',
 );
-const STALE = 'The policy file is unusable, so its last edit may not be in force: repair it, and check again.';
 const UNSEEN = `If a later epoch has leaked, its leak record is not in force here. This check sees no lost disk and no unlisted replica, ${UNBLOCKED}.`;
 const FORGETFUL =
   'This KMS has no disk to write to, so a restart makes it forget which epochs it has served: name one in core.audit.directory.';
@@ -87,7 +85,6 @@ export async function reportOf(
   const unchecked = [...(unasked > 0 ? [notAsked] : []), ...sources.apps.pollProblems()];
   const own = [...(mismatch === null ? [] : [mismatch]), ...problems, ...unrecorded(served), ...next.problems];
   const notes = [
-    ...(sources.policy.isStale?.() ? [STALE] : []),
     ...(await next.notes(keyring)),
     ...(registry === undefined && rules.authorizer.epochSource.kind !== 'listed' ? [NO_EPOCHS] : []),
     ...(isRotated && served.store.path === null ? [FORGETFUL] : []),
@@ -125,7 +122,7 @@ function applicationSources({ rules, served, logs }: ReportSources): Application
 export async function appEpochReport(
   keyring: Keyring,
   appId: string,
-  { served, guard, apps, peers, rules, logs, policy }: ReportSources,
+  { served, guard, apps, peers, rules, logs }: ReportSources,
   alarms?: { look(): Promise<void>; list(): Promise<readonly unknown[]> },
 ): Promise<Findings> {
   const { epochSource: source } = rules.authorizer;
@@ -143,7 +140,6 @@ export async function appEpochReport(
   return {
     problems: [
       ...(isNamed ? [] : [`the policy did not say which app epoch is current: ${epoch}`]),
-      ...(policy.isStale?.() ? [STALE] : []),
       ...rollbacks.map(describeRollback),
       ...unrecorded(served),
       ...(await pastTheMark(appId, served, logs)),

@@ -13,6 +13,8 @@ export const MAX_JSON_FILE_BYTES = MAX_JSON_BYTES;
 /** Reading it again is of no use until it has changed. */
 export class OversizedFile extends PolicyError {}
 
+export class NotJson extends PolicyError {}
+
 export interface JsonFile {
   readonly json: unknown;
   readonly sha256: string;
@@ -36,7 +38,7 @@ export function readJsonFile(path: string, assertNotReplaced = replacementCheck(
     if (cause instanceof FileError && cause.code === 'FILE_TOO_LARGE')
       throw new OversizedFile('BACKEND_UNAVAILABLE', cause.message);
     if (cause instanceof FileError) throw new PolicyError('BACKEND_UNAVAILABLE', cause.message, { cause: cause.cause });
-    if (cause instanceof FormatError) throw new PolicyError('BACKEND_ANSWER_INVALID', `${path} ${cause.message}`);
+    if (cause instanceof FormatError) throw new NotJson('BACKEND_ANSWER_INVALID', `${path} ${cause.message}`);
     throw cause;
   }
 }

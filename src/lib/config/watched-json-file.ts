@@ -1,11 +1,12 @@
 import type { DuplicateKey } from '../encoding/json.js';
 import { messageChain } from '../errors/base.js';
-import { PolicyError } from '../errors/policy-error.js';
+import { PolicyError, PolicyWentBack } from '../errors/policy-error.js';
 import { versionOf } from '../files/bounded-file.js';
 import { replacementCheck } from '../files/replaced-file.js';
 import { statNamingStalls } from '../files/stalling-stat.js';
 import type { Log } from '../log/log.js';
-import { OversizedFile, readJsonFile } from './json-file.js';
+import { NotJson, OversizedFile, readJsonFile } from './json-file.js';
+import { WRITE_MS } from './write-in-place.js';
 
 /** Milliseconds between two reminders that a file cannot be used. */
 const REMIND_MS = 60_000;
@@ -59,10 +60,11 @@ export interface FileNews {
   readonly problem: string | null;
 }
 
+/** Why a file, or a whole part of it, cannot be used. Anybody may learn this. */
+export type FileFault = 'unreadable' | 'not-json' | 'malformed' | 'went-back';
+
 export interface WatchedFileOptions {
   readonly path: string;
-  /** Milliseconds for which the last valid content stays in force once it is gone or malformed. */
-  readonly graceMs: number;
   readonly log: Pick<Log, 'info' | 'warn'>;
   /** Monotonic clock, milliseconds. */
   readonly now: () => number;
@@ -70,8 +72,8 @@ export interface WatchedFileOptions {
 
 /**
  * A JSON file that an operator edits while the service runs, checked for changes before every decision. New content is
- * in force at once. When a part is missing or malformed, e.g. half written, its last valid version stays in force for
- * `graceMs` at most: a withdrawn permission must not live on in memory.
+ * in force at once, and a part that cannot be read allows nothing. Only a file that is gone or is no JSON gets `WRITE_MS`
+ * to be completed, counted from when its earlier content was last seen. So its owner calls `check` every `LOOK_MS`.
  */
 export class WatchedJsonFile<T extends Parts> {
   readonly #options: WatchedFileOptions;
@@ -83,14 +85,15 @@ export class WatchedJsonFile<T extends Parts> {
   #sha256 = '';
   /** Parts as the file has them now. */
   #present: T;
-  /** The last valid version of each part. */
+  /** The last valid version of each part, only for the log of changes. */
   #last: T;
   /** `#last` as it was when `news` was last called. */
   #told: T;
   #problem: PolicyError | null = null;
-  /** Parts missing from the file, and since when. */
-  readonly #missing = new Map<string, number>();
-  #lent: readonly string[] = [];
+  /** When the file last had the content of `#present`. */
+  #seenAt = -Infinity;
+  /** Since when a part is null. */
+  #missingSince: number | null = null;
   #remindAt = 0;
   /** Keys that the file has twice with one value. They change no meaning, but the checkers refuse them. */
   #repetitions: readonly string[] = [];
@@ -105,21 +108,10 @@ export class WatchedJsonFile<T extends Parts> {
     this.#told = format.nothing;
   }
 
-  /**
-   * The parts in force. A part is null when it was never valid, or has been missing for too long; `problem` says why.
-   */
+  /** The parts in force. `problem` says why one is null. */
   read(): T {
     this.check();
-    this.#lent = [];
-    if (this.#missing.size === 0) return this.#present;
-    const { now, graceMs } = this.#options;
-    this.#lent = [...this.#missing].flatMap(([name, since]) => (now() - since < graceMs ? [name] : []));
-    return { ...this.#present, ...Object.fromEntries(this.#lent.map((name) => [name, this.#last[name]])) };
-  }
-
-  /** The names of the parts that the last `read` took from earlier content. */
-  get lent(): readonly string[] {
-    return this.#lent;
+    return this.#present;
   }
 
   /** SHA-256 of the file as it was last understood, lower-case hex. */
@@ -143,18 +135,29 @@ export class WatchedJsonFile<T extends Parts> {
 
   /** Seconds since the first part went missing; 0 when none is. */
   get missingSeconds(): number {
-    return this.#missing.size === 0 ? 0 : (this.#options.now() - Math.min(...this.#missing.values())) / 1000;
+    return this.#missingSince === null ? 0 : (this.#options.now() - this.#missingSince) / 1000;
+  }
+
+  /** null while every part can be used. */
+  get fault(): FileFault | null {
+    if (this.#missingSince === null) return null;
+    if (this.problem instanceof PolicyWentBack) return 'went-back';
+    if (this.problem instanceof NotJson) return 'not-json';
+    return this.problem.code === 'BACKEND_UNAVAILABLE' ? 'unreadable' : 'malformed';
   }
 
   /** Reads the file if it has changed, and logs what is new about it. */
   check(): void {
     const version = this.#versionNow();
     if (version === null || version !== this.#version) this.#load(version);
-    if (this.#missing.size > 0 && this.#options.now() >= this.#remindAt) this.#remind();
+    else if (this.#missingSince === null) this.#seenAt = this.#options.now();
+    if (this.#missingSince !== null && this.#options.now() >= this.#remindAt) this.#remind();
   }
 
   /** Reads the file now. Tells what has changed since the last call, also what a decision has noticed in between. */
   news(): FileNews {
+    // Whoever asks has finished writing.
+    this.#seenAt = -Infinity;
     this.check();
     const changes = changesInWords(this.#format, this.#told, this.#last).map((line) => `${this.#format.name}: ${line}`);
     this.#told = this.#last;
@@ -172,7 +175,7 @@ export class WatchedJsonFile<T extends Parts> {
   }
 
   #load(version: string | null): void {
-    const { path } = this.#options;
+    const { path, now } = this.#options;
     const before = this.#problem?.message;
     this.#version = version;
     try {
@@ -186,7 +189,11 @@ export class WatchedJsonFile<T extends Parts> {
           ? null
           : new PolicyError('BACKEND_ANSWER_INVALID', `${path}: ${problems.slice(0, MAX_PROBLEMS).join('; ')}`);
       this.#replace(parts);
+      this.#seenAt = now();
     } catch (cause) {
+      const mayBeHalfWritten = version === 'absent' || cause instanceof NotJson;
+      if (mayBeHalfWritten && now() - this.#seenAt < WRITE_MS) return void (this.#version = null);
+      this.#seenAt = -Infinity;
       this.#problem =
         cause instanceof PolicyError
           ? cause
@@ -220,15 +227,12 @@ export class WatchedJsonFile<T extends Parts> {
     if (changes.length > 0) log.info({ path, changes, sha256: this.#sha256 }, `the ${this.#format.name} has changed`);
   }
 
-  /** Records since when each part is missing, and logs problems that are new. */
+  /** Records since when a part is missing, and logs problems that are new. */
   #note(isNews: boolean): void {
     const { log, path, now } = this.#options;
-    const wasComplete = this.#missing.size === 0;
-    for (const [name, part] of Object.entries(this.#present)) {
-      if (part !== null) this.#missing.delete(name);
-      else if (!this.#missing.has(name)) this.#missing.set(name, now());
-    }
-    if (this.#missing.size > 0) {
+    const wasComplete = this.#missingSince === null;
+    this.#missingSince = Object.values(this.#present).includes(null) ? (this.#missingSince ?? now()) : null;
+    if (this.#missingSince !== null) {
       if (isNews) this.#remindAt = now();
       return;
     }
@@ -241,14 +245,12 @@ export class WatchedJsonFile<T extends Parts> {
   }
 
   #remind(): void {
-    const { log, path, now, graceMs } = this.#options;
-    const left = Math.min(
-      ...[...this.#missing].map(([name, since]) => (this.#last[name] === null ? 0 : since + graceMs - now())),
+    const { log, path, now } = this.#options;
+    this.#remindAt = now() + REMIND_MS;
+    log.warn(
+      { path, error: messageChain(this.#problem) },
+      `the ${this.#format.name} cannot be used: what depends on it is refused`,
     );
-    this.#remindAt = now() + (left > 0 ? Math.min(left, REMIND_MS) : REMIND_MS);
-    const consequence =
-      left > 0 ? `what it said last stays in force for ${Math.ceil(left / 1000)} s` : 'what depends on it is refused';
-    log.warn({ path, error: messageChain(this.#problem) }, `the ${this.#format.name} cannot be used: ${consequence}`);
   }
 }
 

@@ -143,7 +143,7 @@ function hasLostCa(address: DatabaseAddress, earlier: ConnectionOptions | false)
     const present = new Set(casIn(tlsOf(address)));
     return casIn(earlier).some((ca) => !present.has(ca));
   } catch {
-    // The failure to read a file withdraws nothing.
-    return false;
+    // Deleting the file is a way to withdraw its CA.
+    return true;
   }
 }

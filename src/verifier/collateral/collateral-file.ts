@@ -5,7 +5,9 @@ import { recordedKindOf } from '../../attestation/recorded-kind.js';
 import { isRecordingText, parseRecording } from '../../attestation/recording.js';
 import { recordedSources, type Sources } from '../../attestation/sources.js';
 import { readConfiguredText } from '../../lib/config/load-file.js';
+import { WRITE_MS } from '../../lib/config/write-in-place.js';
 import { DstackError, messageChain } from '../../lib/errors/base.js';
+import { CollateralError } from '../../lib/errors/collateral-error.js';
 import { versionOf } from '../../lib/files/bounded-file.js';
 import { replacementCheck } from '../../lib/files/replaced-file.js';
 import { statNamingStalls } from '../../lib/files/stalling-stat.js';
@@ -14,10 +16,11 @@ import { cacheKeyOf, type StoredResponse } from './certificate-store.js';
 import type { NewestLists } from './newest-lists.js';
 
 export const MAX_FILE_BYTES = 24 * 1024 * 1024;
+const UNUSABLE = 'the collateral file cannot be used';
 
 /**
  * `collateral_file`: read at start, so that configuration errors show at once, and again on any lookup after the file
- * has changed. A new version that is unusable is ignored, with a warning.
+ * has changed. An unusable version may hide a new revocation list, so no lookup succeeds until it is corrected.
  */
 export class CollateralFile implements Sources {
   readonly #path: string;
@@ -26,6 +29,9 @@ export class CollateralFile implements Sources {
   #version: string;
   #sources: Sources;
   #edition = 0;
+  /** When the file last had the content of `#sources`. */
+  #seenAt = performance.now();
+  #failure: { readonly cause: DstackError; readonly at: number } | null = null;
   #published: readonly StoredResponse[] = [];
 
   /**
@@ -52,14 +58,14 @@ export class CollateralFile implements Sources {
   }
 
   readonly collateral: Required<CollateralGetter> = {
-    getCollateral: async (wanted) => this.#look().collateral.getCollateral(wanted),
-    getPckChain: async (wanted) => (await this.#look().collateral.getPckChain?.(wanted)) ?? null,
+    getCollateral: async (wanted) => this.usable().collateral.getCollateral(wanted),
+    getPckChain: async (wanted) => (await this.usable().collateral.getPckChain?.(wanted)) ?? null,
   };
 
   readonly certificates: CertificateFetcher = {
     allows: (url) => this.#look().certificates.allows(url),
     fetch: async (url, kind) => {
-      const { certificates } = this.#look();
+      const { certificates } = this.usable();
       return this.#lists?.get(cacheKeyOf({ url, kind }))?.body ?? certificates.fetch(url, kind);
     },
   };
@@ -74,22 +80,36 @@ export class CollateralFile implements Sources {
     }
   }
 
+  /** @throws CollateralError COLLATERAL_UNAVAILABLE once the file has been unusable for longer than a write takes */
+  usable(): Sources {
+    const sources = this.#look();
+    if (this.#failure === null || performance.now() - this.#seenAt < WRITE_MS) return sources;
+    throw new CollateralError('COLLATERAL_UNAVAILABLE', UNUSABLE, { cause: this.#failure.cause });
+  }
+
   #look(): Sources {
-    const version = this.#versionNow();
-    if (version === this.#version) return this.#sources;
+    const [version, now] = [this.#versionNow(), performance.now()];
+    // A file may become readable without a change of its version.
+    const isDue = this.#failure !== null && now - this.#failure.at >= WRITE_MS;
+    if (version !== this.#version || isDue) this.#load(version);
+    if (this.#failure === null) this.#seenAt = now;
+    return this.#sources;
+  }
+
+  #load(version: string): void {
+    const isNew = version !== this.#version;
     this.#version = version;
     try {
       replacementCheck(this.#path)();
       this.#sources = this.#read();
       this.#edition++;
-    } catch (error) {
-      if (!(error instanceof DstackError)) throw error;
-      this.#log.warn(
-        { path: this.#path, error: messageChain(error) },
-        'the collateral file cannot be used; what it held before is used on',
-      );
+      this.#failure = null;
+    } catch (cause) {
+      if (!(cause instanceof DstackError)) throw cause;
+      this.#failure = { cause, at: performance.now() };
+      if (isNew)
+        this.#log.warn({ path: this.#path, error: messageChain(cause) }, `${UNUSABLE}: what depends on it is refused`);
     }
-    return this.#sources;
   }
 
   #versionNow(): string {
@@ -143,6 +163,7 @@ export function followingFile(
   return {
     follow,
     async getCollateral(wanted, genuine) {
+      file.usable();
       await follow();
       return kept.getCollateral(wanted, genuine);
     },

@@ -186,10 +186,10 @@ describe('the four documented codes', () => {
 });
 
 describe('the KMS and its policy file', () => {
-  it('goes on by the last valid policy while somebody writes the next', async () => {
+  it('refuses once the file has stayed incomplete, and counts that time', async () => {
     expect(await ask(machineOf(listed))).toHaveProperty('key');
     writeFileSync(workspace.policyFile, '{"apps":');
-    expect(await ask(machineOf(listed))).toHaveProperty('key');
+    await expect.poll(() => ask(machineOf(listed)), { timeout: 10_000 }).not.toHaveProperty('key');
     const client = new TlsClient(port);
     const unusable = /^dstack_kms_policy_unusable_seconds (.*)$/m.exec((await client.get('/metrics')).body.toString());
     expect(Number(unusable?.[1])).toBeGreaterThan(0);

@@ -31,8 +31,7 @@ describe.each(['own file', 'service'] as const)('%s', (where) => {
   it('a restored snapshot gives no key, until the newest policy is back', async () => {
     const { kms, snapshot, newest, restore } = await afterRevocation();
     await restore(snapshot);
-    // A running reader goes on by revision 2 for its grace period.
-    expect(await served(kms)).toEqual([where === 'own file', false]);
+    expect(await served(kms)).toEqual([false, false]);
     await expect.poll(async () => (await kms.complaints()).join(), SETTLED).toContain('renumber --after 2');
     await restore(newest);
     await expect.poll(() => served(kms), SETTLED).toEqual([true, false]);
@@ -54,29 +53,6 @@ describe.each(['own file', 'service'] as const)('%s', (where) => {
     await renumber({ policy: file, json: true, after: 2 });
     await starting;
     await expect.poll(() => served(kms), SETTLED).toEqual([true, true]);
-  });
-
-  it('a part that is lent from an old copy does not pass under a newer revision', async () => {
-    const { kms, snapshot, newest, restore } = await afterRevocation();
-    expect(await served(kms)).toEqual([true, false]);
-    await kms.kill();
-    await restore(snapshot);
-    const starting = kms.start();
-    await expect.poll(async () => (await kms.complaints()).join(), SETTLED).toContain('renumber --after 2');
-    const third = JSON.stringify({ ...JSON.parse(newest), revision: 3 });
-    kms.policy = third.replace('{', '{"apps":{},');
-    await expect.poll(async () => (await kms.complaints()).join(), SETTLED).toMatch(/mistake|cannot use its file/);
-    expect(await served(kms)).toEqual([false, false]);
-    expect(await kms.call('GetStatus')).toMatchObject({ policy_revision: { number: 2 } });
-    kms.policy = third;
-    await starting;
-    await expect.poll(() => served(kms), SETTLED).toEqual([true, false]);
-  });
-
-  it('a mistake in a newer revision stops no key while the newest parts stand in', async () => {
-    const { kms, newest } = await afterRevocation();
-    kms.policy = JSON.stringify({ ...JSON.parse(newest), revision: 3, kms: { platform: [] } });
-    expect(await served(kms)).toEqual([true, false]);
   });
 
   it('`dstack kms check` fails for a policy that a start would refuse, and records nothing', async () => {
@@ -139,9 +115,9 @@ it('a running service refuses a restored file for KMSs that remember nothing, an
   await revokeIn(file);
   await hasSeen(kms, 2);
   kms.policy = snapshot;
-  expect(await served(kms)).toEqual([true, false]);
+  expect(await served(kms)).toEqual([false, false]);
   const health = await (await fetch(`${service?.url}/health`)).json();
-  expect(health).toMatchObject({ status: 'stale', concerns: ['stale', 'went-back'], policyRevision: { number: 2 } });
+  expect(health).toMatchObject({ concerns: ['stale', 'went-back'], rememberedRevision: { number: 2 } });
 });
 
 it('a service that has read an edited old copy takes the newest policy only after a restart', async () => {
@@ -159,7 +135,7 @@ it('a service that has read an edited old copy takes the newest policy only afte
   expect(await health()).toMatchObject({ policyRevision: { number: 2 } });
   kms.policy = newest;
   expect(await served(kms)).toEqual([false, false]);
-  expect(await health()).toMatchObject({ concerns: ['stale', 'went-back'], policyRevision: { number: 2 } });
+  expect(await health()).toMatchObject({ concerns: ['stale', 'went-back'], rememberedRevision: { number: 2 } });
   await service?.restart(file);
   await expect.poll(() => served(kms), SETTLED).toEqual([true, false]);
 });

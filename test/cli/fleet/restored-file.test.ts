@@ -30,9 +30,9 @@ it('the printed steps end the outage, and no revoked version gets a key', { time
     expect(await fleet.health()).toMatchObject([{ status: 'ok' }, { status: 'ok' }]);
   };
 
-  // The instances keep running, and serve the lost revision for their grace period.
+  // The instances keep running, and refuse the restored file.
   (await revokeFirst('with a backup'))();
-  await fleet.serves('kept', 'second');
+  await fleet.serves();
   await follow([/^mkdir .* cp \S*backups\//]);
   await isRepaired('kept', 'second');
 

@@ -41,7 +41,7 @@ it.each([
   );
   const warnings: unknown[] = [];
   const log = { info: () => {}, warn: (...line: unknown[]) => void warnings.push(line) };
-  const policy = new FilePolicy(new WatchedJsonFile({ path, graceMs: 0, log, now: () => 0 }, POLICY_FORMAT));
+  const policy = new FilePolicy(new WatchedJsonFile({ path, log, now: () => 0 }, POLICY_FORMAT));
   const outcome = isAllowed ? 'accepted' : 'PolicyError NOT_REGISTERED';
   expect(await outcomeOf(() => policy.authorizeApp(info))).toBe(outcome);
   expect(await outcomeOf(() => policy.authorizeKms(info, 'kms_serve'))).toBe(outcome);

@@ -293,7 +293,7 @@ describe('KMS configuration', () => {
     invalid({ core: { aws_nitro_tpm_key_release: 'yes' } }, 'core.aws_nitro_tpm_key_release');
     invalid({ core: { auth_api: { type: 'file' } } }, 'core.auth_api.file.path');
     invalid({ core: { auth_api: { type: 'none' } } }, 'core.auth_api.type');
-    invalid({ core: { auth_api: { file: { path: 'p', grace_period: -1 } } } }, 'core.auth_api.file.grace_period');
+    invalid({ core: { auth_api: { file: { path: 'p', grace_period: 600 } } } }, 'core.auth_api.file.grace_period');
     invalid({ core: { evidence: { source: 'development' } } }, 'core.evidence.seed_file');
     invalid({ rpc: { tls: { mutual: { mandatory: true } } } }, 'rpc.tls.mutual.mandatory');
     invalid({ rpc: { port: 65536 } }, 'rpc.port');

@@ -71,7 +71,6 @@ async function rotating(given: Situation) {
     ...guardsOf(kms.served, authorizer, () => kms.live.keyring),
     next: new NextActivation(kms.live, NO_EPOCH_LOGS, kms.disk),
     logs: { ...NO_EPOCH_LOGS, ...given.logs },
-    policy: {},
     exchange: { peers: [], unlisted: [], recordLeads: async () => undefined },
     peers: {
       look: nothing,

@@ -40,7 +40,7 @@ export async function makeFirstRoot(config: KmsConfig, overrides: KmsOverrides =
   const empty: KmsConfig = {
     ...config,
     enforceSelfAuthorization: false,
-    authApi: { type: 'file', path, gracePeriodSeconds: 0 },
+    authApi: { type: 'file', path },
   };
   const services = await createKmsServices(empty, { ...overrides, log: SILENT });
   try {

@@ -9,7 +9,7 @@ import { IMAGES_FORMAT, KnownImagesFile, NO_KNOWN_IMAGES } from '../../../src/ve
 function imagesOf(json: unknown): KnownImagesFile {
   const path = join(mkdtempSync(join(tmpdir(), 'images-')), 'images.json');
   writeFileSync(path, typeof json === 'string' ? json : JSON.stringify(json));
-  return new KnownImagesFile(new WatchedJsonFile({ path, graceMs: 600_000, log: SILENT, now: () => 5 }, IMAGES_FORMAT));
+  return new KnownImagesFile(new WatchedJsonFile({ path, log: SILENT, now: () => 5 }, IMAGES_FORMAT));
 }
 
 describe('the list of known images', () => {

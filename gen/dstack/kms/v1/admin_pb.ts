@@ -483,7 +483,7 @@ export type ReloadResponse = Message<"dstack.kms.v1.ReloadResponse"> & {
   needRestart: string[];
 
   /**
-   * Mistakes in the files. What they said before stays in force, for the policy within its grace period.
+   * Mistakes in the files. A part that cannot be read allows nothing.
    *
    * @generated from field: repeated string problems = 3;
    */

@@ -1,8 +1,6 @@
-import { isDeepStrictEqual } from 'node:util';
 import type { BootInfo } from '../../../attestation/evidence/boot-info.js';
 import { allowedPlatforms } from '../../../attestation/platform-rules.js';
 import type { SnpTcbRequirements } from '../../../attestation/sev-snp/tcb-requirements.js';
-import { DstackError } from '../../../lib/errors/base.js';
 import { namingFields, PolicyError } from '../../../lib/errors/policy-error.js';
 import type {
   AppAuthorizer,
@@ -33,8 +31,6 @@ export interface PolicySource {
   /** Of the text that was read last. */
   readonly sha256: string;
   readonly revision?: Revision;
-  /** The content of a file that was refused for its revision. `read` then gives the earlier content. */
-  readonly refused?: PolicyParts | null;
 }
 
 /**
@@ -74,9 +70,7 @@ export class FilePolicy implements AppAuthorizer, KeyNames {
 
   /** @throws PolicyError BACKEND_… */
   entry(appId: string): AppRules | undefined {
-    const entry = this.#entry(appId);
-    this.#assertUndisputed(epochsIn(entry), (other) => epochsIn(other.#entry(appId)));
-    return entry;
+    return wellFormed(this.#part('apps').get(appId));
   }
 
   async appEpoch(appId: string): Promise<number> {
@@ -88,16 +82,6 @@ export class FilePolicy implements AppAuthorizer, KeyNames {
   }
 
   async currentRoot(): Promise<CurrentRoot | undefined> {
-    const current = this.#currentRoot();
-    this.#assertUndisputed(current, (other) => other.#currentRoot());
-    return current;
-  }
-
-  #entry(appId: string): AppRules | undefined {
-    return wellFormed(this.#part('apps').get(appId));
-  }
-
-  #currentRoot(): CurrentRoot | undefined {
     const { general, apps } = this.#file.read();
     if (general === null) throw this.#file.problem;
     const roots = registeredRoots(general);
@@ -157,9 +141,7 @@ export class FilePolicy implements AppAuthorizer, KeyNames {
   }
 
   async exists(appId: string, name: string): Promise<boolean> {
-    const exists = declares(this.entry(appId), name);
-    this.#assertUndisputed(exists, (other) => declares(other.#entry(appId), name));
-    return exists;
+    return this.entry(appId)?.declaredKeys?.includes(name) ?? true;
   }
 
   get #numbered(): { readonly policyRevision?: number } {
@@ -174,36 +156,13 @@ export class FilePolicy implements AppAuthorizer, KeyNames {
   }
 
   async #authorize(as: 'app' | 'kms', info: BootInfo, wanted: WantedEpochs = {}): Promise<Authorization> {
-    const terms = this.#terms(as, info, wanted);
-    this.#assertUndisputed(terms, (other) => other.#terms(as, info, wanted));
-    const { gatewayAppId, ...further } = terms;
-    return { gatewayAppId, policyVersion: this.#file.sha256, ...this.#numbered, ...further };
-  }
-
-  /**
-   * Refused content may be an old copy, or may have a revocation that nobody has numbered. So it allows nothing, and the
-   * earlier content answers only where both say the same.
-   * @throws PolicyError BACKEND_…
-   */
-  #assertUndisputed<Answer>(answer: Answer, ask: (other: FilePolicy) => Answer): void {
-    const { refused = null } = this.#file;
-    if (refused === null) return;
-    const { problem, sha256 } = this.#file;
-    try {
-      if (isDeepStrictEqual(answer, ask(new FilePolicy({ read: () => refused, problem, sha256 }, this.#reader))))
-        return;
-    } catch (error) {
-      if (!(error instanceof DstackError)) throw error;
-    }
-    throw problem;
-  }
-
-  #terms(as: 'app' | 'kms', info: BootInfo, wanted: WantedEpochs): Authorization {
     const { general, apps, entry, denialReasons, identityNames = [] } = this.#judge(as, info);
     const [first] = denialReasons;
     if (first !== undefined) throw first.error;
     return {
       gatewayAppId: general.gatewayAppId,
+      policyVersion: this.#file.sha256,
+      ...this.#numbered,
       ...(entry?.requireSessionBinding === true ? { requireSessionBinding: true } : {}),
       ...(entry?.insecureKeysWithoutProof ? { insecureKeysWithoutProof: true } : {}),
       ...(identityNames.length === 0 ? {} : { identityNames }),
@@ -214,15 +173,14 @@ export class FilePolicy implements AppAuthorizer, KeyNames {
   }
 
   #judge(as: 'app' | 'kms', info: BootInfo) {
-    const { general, statuses, kms, apps } = this.#file.read();
-    if (general === null || (statuses === null && info.tcbStatus !== '')) throw this.#file.problem;
-    const rules = { ...general, allowedTcbStatuses: [...(statuses ?? [])] };
+    const { general, kms, apps } = this.#file.read();
+    if (general === null) throw this.#file.problem;
     if (as === 'kms') {
       if (kms === null) throw this.#file.problem;
       return {
         general,
         apps,
-        denialReasons: kmsDenialReasons(info, rules, kms),
+        denialReasons: kmsDenialReasons(info, general, kms),
         imageAllowed: allowsImage(info, general),
       };
     }
@@ -238,19 +196,11 @@ export class FilePolicy implements AppAuthorizer, KeyNames {
       denialReasons:
         misplaced.length > 0
           ? misplaced
-          : [...appDenialReasons(info, rules, entry), ...enclaveImageReasons(info, apps)],
+          : [...appDenialReasons(info, general, entry), ...enclaveImageReasons(info, apps)],
       imageAllowed: misplaced.length === 0 && allowsImage(info, general, entry),
     };
   }
 }
-
-const declares = (entry: AppRules | undefined, name: string): boolean => entry?.declaredKeys?.includes(name) ?? true;
-
-const epochsIn = (entry: AppRules | undefined): readonly unknown[] => [
-  entry?.currentAppEpoch ?? 0,
-  entry?.rootEpoch,
-  entry?.leak?.appEpoch,
-];
 
 /** Throws for a malformed entry, which neither allows nor denies. */
 function wellFormed(entry: AppRules | string | undefined): AppRules | undefined {

@@ -12,7 +12,7 @@ type Apps = NonNullable<PolicyParts['apps']>;
  * SHA-256 of a policy's meaning, in hex. Order, case, 0x, layout and spelt-out defaults do not count. A field that is
  * not set adds nothing, so a release that knows more fields gives the same digest.
  */
-export function policyDigest({ general, statuses, kms, apps }: PolicyParts): string {
+export function policyDigest({ general, kms, apps }: PolicyParts): string {
   const shared = general && {
     ...general,
     gatewayAppId: plainId(general.gatewayAppId),
@@ -23,11 +23,10 @@ export function policyDigest({ general, statuses, kms, apps }: PolicyParts): str
   return digestOf([
     ...POLICY_FORMAT.lines({
       general: shared,
-      statuses,
       kms: kms && withDevices(withPlatforms(kms), kms.mrAggregated),
       apps: null,
     }),
-    ...Object.entries({ general, statuses, kms }).flatMap(([name, part]) => (part === null ? `no ${name}` : [])),
+    ...Object.entries({ general, kms }).flatMap(([name, part]) => (part === null ? `no ${name}` : [])),
     ...(apps === null ? [] : appsLine(apps)),
   ]);
 }

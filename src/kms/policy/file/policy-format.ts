@@ -164,17 +164,12 @@ const GENERAL_DEFAULTS: GeneralRules = general.parse({});
 export type PolicyParts = {
   /** Rules for every application and KMS. */
   readonly general: GeneralRules | null;
-  /**
-   * `allowedTcbStatuses`; null when it has nothing but problems. As a part of its own it gets the grace period without
-   * holding back other changes, or stopping platforms that have no status.
-   */
-  readonly statuses: readonly string[] | null;
   readonly kms: KmsRules | null;
   /** By application id, lower-case hex. A malformed entry is a text that describes the problem. */
   readonly apps: ReadonlyMap<string, AppRules | string> | null;
 };
 
-const NOTHING: PolicyParts = { general: null, statuses: null, kms: null, apps: null };
+const NOTHING: PolicyParts = { general: null, kms: null, apps: null };
 const lastEntries = new EntryMemory<AppRules>();
 
 /**
@@ -189,8 +184,8 @@ export const POLICY_FORMAT: Format<PolicyParts> = {
   name: 'policy file',
   nothing: NOTHING,
   understand: (json, conflicts = []) => understand(json, conflicts, lastEntries),
-  *lines({ general: generalRules, statuses, kms: kmsRules, apps }) {
-    yield* linesOf('', { ...generalRules, allowedTcbStatuses: statuses }, GENERAL_DEFAULTS);
+  *lines({ general: generalRules, kms: kmsRules, apps }) {
+    yield* linesOf('', generalRules ?? {}, GENERAL_DEFAULTS);
     yield* linesOf('kms.', kmsRules ?? {}, KMS_DEFAULTS);
     for (const [id, entry] of apps ?? []) {
       yield `apps.${id}`;
@@ -251,7 +246,6 @@ function understand(
   const shared = ambiguous.has('general') || generalNulls.length > 0 ? null : (generalRules.data ?? null);
   const parts: PolicyParts = {
     general: shared,
-    statuses: shared && usableStatuses(shared.allowedTcbStatuses),
     kms: ambiguous.has('kms') ? null : (kmsRules.data ?? null),
     apps,
   };
@@ -308,10 +302,6 @@ export function malformedFields(description: string): readonly string[] {
     new RegExp(`(^|; )apps\\.\\w+\\.${field}[.:]`).test(description),
   );
   return fields.length > 0 ? fields : ['entry'];
-}
-
-function usableStatuses(statuses: readonly string[]): readonly string[] | null {
-  return statuses.length > 0 && statusProblems(statuses).length === statuses.length ? null : statuses;
 }
 
 const hashProblemsOf = perObject(({ composeHashes, devices, osImages, launchTickets }: AppRules) =>

@@ -81,12 +81,12 @@ export class Failover {
 }
 
 /**
- * `dstack policy serve` also gives 503 for a policy that went back, and for a malformed entry. Those are answers about the
+ * `dstack policy serve` also gives 503 for a policy that went back or cannot be read, and for a malformed entry. Those are answers about the
  * policy, which an instance with an older copy must not overrule.
  */
 function isOfSickInstance(response: Answer): boolean {
   if (!isOutage(response)) return false;
   if (!hasFileCalls(response)) return true;
   const codes = concernsIn(response.json).map(({ code }) => code);
-  return (codes.includes('database') || codes.includes('stale')) && !codes.includes('went-back');
+  return codes.includes('database');
 }

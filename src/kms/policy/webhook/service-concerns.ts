@@ -1,6 +1,8 @@
 // `dstack policy serve` names its own troubles in every answer, so a KMS learns of them without another request. They
 // are codes, because anybody may call that service.
 import { z } from 'zod';
+import type { FileFault } from '../../../lib/config/watched-json-file.js';
+import { FAULT_WORDS } from '../file/fault-words.js';
 import type { EndingKind, EndingState } from '../../../lib/x509/ending.js';
 import type { Problem } from '../../health/readiness.js';
 import { rememberedIn, withLostRevision } from '../../authorization/revision.js';
@@ -19,6 +21,7 @@ export const isOfService = (kind: EndingKind): kind is ServiceKind => kind in EN
 
 export type Concern =
   | 'stale'
+  | Exclude<FileFault, 'went-back'>
   | 'mistake'
   | 'went-back'
   | 'database'
@@ -44,7 +47,10 @@ const OF_DATABASE = (['database-certificate', 'database-ca', 'database-client'] 
 );
 
 const WORDS: ReadonlyMap<string, readonly [reason: string, remedy: string]> = new Map<Concern, [string, string]>([
-  ['stale', ['cannot use its file, so an edit may not be in force', 'see its log, and mount no file alone']],
+  ['stale', ['cannot use its policy', 'see its log']],
+  ['unreadable', [`has a file that ${FAULT_WORDS.unreadable}`, 'put it back, and mount no file alone']],
+  ['not-json', [`has a file that ${FAULT_WORDS['not-json']}`, 'correct it']],
+  ['malformed', [`has a policy that ${FAULT_WORDS.malformed}`, 'correct it']],
   ['mistake', ['has a mistake in its file', 'see its log']],
   [
     'went-back',

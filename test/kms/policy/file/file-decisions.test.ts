@@ -248,7 +248,6 @@ describe('an unusable part', () => {
 
   it.each([
     ['general', 'unusable unusable unusable'],
-    ['statuses', 'unusable allowed unusable'],
     ['apps', 'unusable unusable allowed'],
     ['kms', 'allowed allowed unusable'],
   ])('stops only those who depend on it: %s', async (part, expected) => {

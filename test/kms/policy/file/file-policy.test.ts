@@ -42,7 +42,7 @@ const log = {
   info: (fields: object, message: string) => void logged.push({ level: 'info', message, fields: { ...fields } }),
   warn: (fields: object, message: string) => void logged.push({ level: 'warn', message, fields: { ...fields } }),
 };
-const options = () => ({ path, graceMs: 10 * MINUTE, log, now: () => time });
+const options = () => ({ path, log, now: () => time });
 beforeEach(() => {
   path = join(mkdtempSync(join(tmpdir(), 'policy-')), 'policy.json');
   time = 5;
@@ -180,7 +180,7 @@ describe('the policy file', () => {
     write(policy);
     await files.authorizeApp(tdx);
     write({ ...policy, apps: {}, allowedTcbStatuses: 'all' });
-    await expect(files.authorizeApp(tdx)).rejects.toEqual(refused('NOT_REGISTERED', 'app not registered'));
+    await expect(files.authorizeApp(tdx)).rejects.toMatchObject({ code: 'BACKEND_ANSWER_INVALID' });
   });
 });
 
@@ -236,16 +236,10 @@ describe('a mistake in the policy file', () => {
     await expect(files.authorizeApp(tdx)).rejects.toMatchObject({ code: 'BACKEND_ANSWER_INVALID' });
   });
 
-  it('in the table of KMSs does not concern applications, and leaves the last valid table in force for a time', async () => {
-    write({ ...policy, kms: { mrAgregated: [] } });
-    await files.authorizeApp(tdx);
-    await expect(files.authorizeKms(tdx)).rejects.toMatchObject({ code: 'BACKEND_ANSWER_INVALID' });
+  it('in the table of KMSs refuses those at once, and does not concern applications', async () => {
     write(policy);
     await files.authorizeKms(tdx);
     write({ ...policy, kms: { mrAgregated: [] }, apps: { ...policy.apps, [other.appId]: app } });
-    await files.authorizeKms(tdx);
-    await files.authorizeApp(other);
-    time += 10 * MINUTE;
     await expect(files.authorizeKms(tdx)).rejects.toMatchObject({ code: 'BACKEND_ANSWER_INVALID' });
     await files.authorizeApp(other);
   });
@@ -268,63 +262,50 @@ describe('a policy file that cannot be used', () => {
     ],
   ];
 
-  it.each(broken)(
-    'leaves the last valid one in force for ten minutes, then releases nothing: %s',
-    async (_name, code, breakIt) => {
-      write(policy);
-      await files.authorizeApp(tdx);
-      breakIt();
-      for (const minutes of [0, 5, 4.99]) {
-        time += minutes * MINUTE;
-        await files.authorizeApp(tdx);
-        await files.authorizeKms(tdx);
-      }
-      time += 0.01 * MINUTE;
-      await expect(files.authorizeApp(tdx)).rejects.toMatchObject({ code });
-      await expect(files.authorizeKms(tdx)).rejects.toMatchObject({ code });
-      rmSync(path, { force: true });
-      write(policy);
-      await files.authorizeApp(tdx);
-    },
-  );
-
-  it('has its whole time although one part of it has been malformed for long', async () => {
-    write({ ...policy, kms: 'none' });
+  it.each(broken)('allows nothing two seconds after its earlier content was seen: %s', async (_name, code, breakIt) => {
+    write(policy);
     await files.authorizeApp(tdx);
-    time += 60 * MINUTE;
-    write('{');
+    breakIt();
+    time += 2_000;
+    await expect(files.authorizeApp(tdx)).rejects.toMatchObject({ code });
+    await expect(files.authorizeKms(tdx)).rejects.toMatchObject({ code });
+    rmSync(path, { force: true });
+    write(policy);
     await files.authorizeApp(tdx);
   });
 
-  it('gains no time by being edited into another mistake', async () => {
+  it('allows nothing at once where it is whole', async () => {
     write(policy);
     await files.authorizeApp(tdx);
-    write('{');
-    await files.authorizeApp(tdx);
-    time += 9 * MINUTE;
-    write('{"osImages"');
-    await files.authorizeApp(tdx);
-    time += MINUTE;
+    write({ ...policy, note: 'revoked' });
     await expect(files.authorizeApp(tdx)).rejects.toMatchObject({ code: 'BACKEND_ANSWER_INVALID' });
   });
 
-  it('is said when it begins, every minute, when time is up and when it ends', () => {
+  it('may be written in place, but gains no time by being edited into another mistake', async () => {
+    write(policy);
+    await files.authorizeApp(tdx);
+    time += 60 * MINUTE;
+    watched.check();
+    write('');
+    await files.authorizeApp(tdx);
+    time += 1_999;
+    write('{"osImages"');
+    await files.authorizeApp(tdx);
+    time += 1;
+    await expect(files.authorizeApp(tdx)).rejects.toMatchObject({ code: 'BACKEND_ANSWER_INVALID' });
+  });
+
+  it('is said when it begins, every minute, and when it ends', () => {
     write(policy);
     watched.check();
     expect(messages()).toEqual(['info: the policy file has changed']);
     write('{');
-    for (const wait of [0, 1, 59_998, 1]) {
+    for (const wait of [2_000, 1, 59_998, 1]) {
       time += wait;
       watched.check();
     }
-    expect(messages()).toEqual([
-      'warn: the policy file cannot be used: what it said last stays in force for 600 s',
-      'warn: the policy file cannot be used: what it said last stays in force for 540 s',
-    ]);
-    time += 9 * MINUTE;
-    watched.check();
-    expect(messages()).toEqual(['warn: the policy file cannot be used: what depends on it is refused']);
-    expect(watched.missingSeconds).toBe(600);
+    expect(messages()).toEqual(Array(2).fill('warn: the policy file cannot be used: what depends on it is refused'));
+    expect(watched.missingSeconds).toBe(60);
     write(policy);
     watched.check();
     expect(messages()).toEqual(['info: the policy file can be used again']);

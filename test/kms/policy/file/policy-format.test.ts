@@ -9,7 +9,7 @@ import { FilePolicy } from '../../../../src/kms/policy/file/file-policy.js';
 import { POLICY_FORMAT } from '../../../../src/kms/policy/file/policy-format.js';
 import { WatchedJsonFile } from '../../../../src/lib/config/watched-json-file.js';
 
-const [APP, HASH, GRACE_MS] = ['ab'.repeat(20), 'c0'.repeat(32), 1000];
+const [APP, HASH] = ['ab'.repeat(20), 'c0'.repeat(32)];
 const machine: BootInfo = {
   teeVariant: 'dstack-tdx',
   mrAggregated: HASH,
@@ -34,7 +34,7 @@ function load(first: object) {
   const write = (content: object) => writeFileSync(path, Buffer.isBuffer(content) ? content : JSON.stringify(content));
   const [warnings, clock] = [[] as string[], { now: 0 }];
   const log = { info: () => undefined, warn: (fields: object) => void warnings.push(JSON.stringify(fields)) };
-  const file = new WatchedJsonFile({ path, graceMs: GRACE_MS, log, now: () => clock.now }, POLICY_FORMAT);
+  const file = new WatchedJsonFile({ path, log, now: () => clock.now }, POLICY_FORMAT);
   write(first);
   file.check();
   const policy = new FilePolicy(file);
@@ -182,19 +182,16 @@ it('an emergency stop saved with a byte order mark applies at once', async () =>
   expect(await outcome()).toBe('NOT_REGISTERED');
 });
 
-it('a policy saved as UTF-16 gets the grace period, like any malformed one', async () => {
+it('a policy saved as UTF-16 allows nothing', async () => {
   const { write, outcome, clock } = load(valid);
   write(Buffer.from('\ufeff{}\r\n', 'utf16le'));
-  expect(await outcome()).toBe('allowed');
-  clock.now = GRACE_MS;
+  clock.now = 2_000;
   expect(await outcome()).toBe('BACKEND_ANSWER_INVALID');
 });
 
-it('a list of only misspelt statuses gets the grace period, and never stops enclaves', async () => {
-  const { write, outcome, clock } = load(valid);
+it('a list of only misspelt statuses allows no status, and never stops enclaves', async () => {
+  const { write, outcome } = load(valid);
   write({ ...valid, allowedTcbStatuses: ['uptodate'] });
-  expect(await outcome()).toBe('allowed');
-  clock.now = GRACE_MS;
-  expect(await outcome()).toBe('BACKEND_ANSWER_INVALID');
+  expect(await outcome()).toBe('TCB_STATUS_NOT_ACCEPTED');
   expect(await outcome({ ...machine, teeVariant: 'dstack-nitro-enclave', tcbStatus: '' })).toBe('allowed');
 });

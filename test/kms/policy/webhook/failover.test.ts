@@ -29,7 +29,6 @@ async function replying(replies: readonly Reply[], seen?: SeenRevision, onReques
 
 it.each<[string, Reply]>([
   ['an instance without its database', SICK],
-  ['an instance without its file', ours(503, { concerns: ['stale'] })],
   ["a proxy's 502", [502, {}]],
 ])('asks again after %s', async (_, first) => {
   expect(await (await replying([first, YES]))()).toEqual([200, 2]);
@@ -39,6 +38,7 @@ it.each<[string, Reply]>([
   ['a denial', ours(200, { denied: [] })],
   ['a database that went back', ours(503, { concerns: ['went-back'] })],
   ['a file that went back', ours(503, { concerns: ['stale', 'went-back'] })],
+  ['a file that cannot be read', ours(503, { concerns: ['stale', 'unreadable'] })],
   ['a malformed entry', ours(503, { concerns: ['mistake'] })],
   ['a status of 500', [500, {}]],
 ])('lets no other instance overrule %s', async (_, first) => {

@@ -123,7 +123,7 @@ const cachesOfVerifier: Row = async (site, names, fault) => {
   await eventually(async () => expect(await verify()).toMatchObject([{ is_valid: true }, { accepted: true }]));
 };
 
-/** A file that the KMS looks at before each decision. Its last content serves while it cannot be read. */
+/** A file that the KMS looks at before each decision. It allows nothing while it cannot be read. */
 function watchedFile(name: string, settings: (path: string) => Record<string, unknown>, warning: RegExp): Row {
   return async (site, _names, fault) => {
     const disk = new Disk(site, name);
@@ -138,8 +138,11 @@ function watchedFile(name: string, settings: (path: string) => Record<string, un
       await kms.log.complains(/the disk of a file did not respond/);
       return kms.recovers();
     }
-    await kms.servesEveryKey(FAULT_SECONDS);
-    if (fault !== 'slow') await kms.log.complains(warning);
+    if (fault === 'slow') return kms.servesEveryKey(FAULT_SECONDS);
+    await kms.log.complains(warning);
+    await eventually(async () => expect(await kms.ask()).not.toBe('key'));
+    await disk.become('well');
+    await kms.recovers();
   };
 }
 
