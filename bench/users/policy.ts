@@ -11,6 +11,7 @@ import { commandRounds, costOfDstack, GROWTH, printGrowth, scheduleOfCommands } 
 
 /** Of the CPU and of the memory that the other version needs. */
 const MAX_SHARE = 0.5;
+const MAX_REVOKE_TO_LIST = 3;
 
 interface Policy {
   readonly text: string;
@@ -43,7 +44,39 @@ export async function bench(inputs: Bench): Promise<void> {
     { name: 'stay', options: () => [], maxShare: null },
   ];
   for (const edit of edits) await benchEdit(inputs, policies, edit);
+  await benchLongList(inputs);
   await benchService(inputs, policies);
+}
+
+/** One application has a long list of versions, and loses one from its middle. */
+async function benchLongList(inputs: Bench): Promise<void> {
+  const { directory, installed, draws } = inputs;
+  const composeHashes = Array.from({ length: scaled(inputs, 60_000) }, () => hexOf(draws, 32));
+  const [appId, version] = [hexOf(draws, 20), composeHashes[composeHashes.length >> 1] ?? ''];
+  const json = {
+    revision: 1,
+    osImages: [hexOf(draws, 32)],
+    apps: { [appId]: { composeHashes, allowAnyDevice: true } },
+  };
+  const policy = { text: `${JSON.stringify(json, null, 2)}\n`, appId, version };
+  const run = (path: string, ...args: string[]): Promise<Cost> =>
+    costOfDstack(installed, ['policy', ...args, '--policy', path], directory);
+  const revoke = async (): Promise<Cost> => {
+    const path = saved(inputs, policy);
+    const cost = await run(path, 'revoke', '--compose-hash', version);
+    if (readFileSync(path, 'utf8').includes(version)) throw new Error('policy revoke has left the version');
+    return cost;
+  };
+  const { cpu } = await commandRounds(
+    { revoke, list: () => run(saved(inputs, policy), 'list') },
+    scheduleOfCommands(inputs),
+  );
+  print({
+    name: 'policy revoke in a long list : policy list',
+    value: cpu.ratio('revoke', 'list'),
+    atMost: MAX_REVOKE_TO_LIST,
+    detail: `${cpu.median('revoke').toFixed(0)} : ${cpu.median('list').toFixed(0)} ms of CPU, ${composeHashes.length} entries`,
+  });
 }
 
 /** It has a revision, and a rotation has registered its next root. An application has up to three versions. */

@@ -1,7 +1,7 @@
 // Writes changed values into the text of a policy, and leaves the layout of all other lines alone. Each call of the
 // library parses all that it is given, so it gets only the lines around a change.
 import { randomUUID } from 'node:crypto';
-import { applyEdits, type FormattingOptions, modify } from 'jsonc-parser';
+import { applyEdits, format, type FormattingOptions, modify } from 'jsonc-parser';
 import { type JsonMember, jsonMembers } from '../../lib/encoding/json-member.js';
 
 export type Path = readonly string[];
@@ -18,7 +18,7 @@ interface Stretch {
   readonly end: number;
 }
 
-/** Characters. The library takes quadratic time to lay out one line. */
+/** Characters. A policy that is one longer line comes from a program, and stays on one line. */
 const LONG_LINE = 64 * 1024;
 /** Up to this many changes share one abridged text. */
 const FEW_CHANGES = 8;
@@ -120,15 +120,25 @@ function untouchedStretches(text: string, changes: readonly ChangedValue[]): Str
   return stretches;
 }
 
-function oneByOne(text: string, changes: readonly ChangedValue[], formattingOptions: FormattingOptions): string {
-  // A new revision comes first, where people look for it.
-  const getInsertionIndex = (path: Path) => (names: string[]) => (path[0] === 'revision' ? 0 : names.length);
-  return changes.reduce(
-    (edited, { path, value }) =>
-      applyEdits(
-        edited,
-        modify(edited, [...path], value, { formattingOptions, getInsertionIndex: getInsertionIndex(path) }),
-      ),
-    text,
-  );
+function oneByOne(text: string, changes: readonly ChangedValue[], layout: FormattingOptions): string {
+  return changes.reduce((edited, change) => withChange(edited, change, layout), text);
 }
+
+/** As `modify` with a layout, which copies the whole text for each line that it lays out. */
+function withChange(text: string, { path, value }: ChangedValue, layout: FormattingOptions): string {
+  // A new revision comes first, where people look for it.
+  const getInsertionIndex = (names: string[]): number => (path[0] === 'revision' ? 0 : names.length);
+  const [edit] = modify(text, [...path], value, { getInsertionIndex });
+  if (edit === undefined) return text;
+  const edited = applyEdits(text, [edit]);
+  let [start, end] = [edit.offset, edit.offset + edit.content.length];
+  if (edit.length === 0 || edit.content === '') {
+    while (start > 0 && !isLineBreak(edited[start - 1])) start--;
+    while (end < edited.length && !isLineBreak(edited[end])) end++;
+  }
+  const spaces = format(edited, { offset: start, length: end - start }, layout);
+  const stretches = spaces.map(({ offset, length, content }) => ({ start: offset, end: offset + length, content }));
+  return replaced(edited, stretches, ({ content }) => content);
+}
+
+const isLineBreak = (character: string | undefined): boolean => character === '\n' || character === '\r';
