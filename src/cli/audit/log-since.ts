@@ -3,7 +3,7 @@
 import { join } from 'node:path';
 import type { StoredLog } from '../../kms/audit/log-pages.js';
 import { firstRecordIn, firstRecordOfBytes, HEADER_BYTES, readLogFile } from '../../kms/audit/read-log.js';
-import type { LogRecord } from '../../kms/audit/segment.js';
+import { latestTimeOf, type LogRecord } from '../../kms/audit/segment.js';
 import { segmentNames } from '../../kms/audit/segment-files.js';
 import type { AdminCall } from '../shared/admin/admin-client.js';
 import type { IsEnough } from './copy-logs.js';
@@ -42,8 +42,8 @@ export async function reachesBackTo(call: AdminCall, log: StoredLog, since: stri
 }
 
 /**
- * The last file that began before `since`, or else the first. A clock can go back, so this looks at every file from the
- * oldest on, and passes over those that began while the clock was behind an earlier file.
+ * The last file before which all records are earlier than `since`, or else the first. A header of dstack-node 0.8 tells only
+ * its own time, so this looks at every file from the oldest on, and passes over those that began behind an earlier file.
  */
 function lastFileBefore(
   since: string,
@@ -55,8 +55,8 @@ function lastFileBefore(
     for (let name = firstFile; name !== '';) {
       onFile(name, lastFile);
       const { header, nextFile } = await readHeader(name);
-      const { time } = header;
-      if (typeof time !== 'string' || time >= since) break;
+      const time = latestTimeOf(header);
+      if (time === '' || time >= since) break;
       if (time >= latest) [found, latest] = [name, time];
       name = nextFile;
     }

@@ -57,6 +57,8 @@ export class AuditLog implements ReleaseLog {
   /** Name of the log; "" until it was opened. */
   #name = '';
   #end: ChainEnd = NO_RECORDS;
+  /** As in `FoundLog`. */
+  #latest = '';
   /** Members of the record that says how the log was found; null once it is written. */
   #start: string | null = null;
   #failure: { readonly error: unknown; readonly at: number } | null = null;
@@ -237,6 +239,7 @@ export class AuditLog implements ReleaseLog {
     await store.write(batch.bytes);
     if (isFull) void this.#prepareNext();
     this.#end = batch.end;
+    this.#latest = batch.latest;
     this.#start = null;
     await store.flushed?.();
     if (batch.checkpoint !== null) {
@@ -252,6 +255,7 @@ export class AuditLog implements ReleaseLog {
     const found = await this.#options.store.open();
     this.#start = await startRecord(found, this.#options);
     this.#end = found.end;
+    this.#latest = found.latest ?? '';
     this.#name = found.log ?? hex(this.#options.random(16));
   }
 
@@ -262,6 +266,7 @@ export class AuditLog implements ReleaseLog {
     const content = {
       log: this.#name,
       root,
+      latest: this.#latest,
       isFirst: store.isFresh,
       records: this.#start === null ? records : [this.#start, ...records],
       signFrom: mustSign || this.#checkpoint === null ? 0 : this.#checkpoint.count + CHECKPOINT_RECORDS + 1,

@@ -10,6 +10,7 @@ export const CHECKPOINT_RECORDS = 1_000;
 export interface Batch {
   readonly bytes: Buffer;
   readonly end: ChainEnd;
+  readonly latest: string;
   /** null when it contains none. */
   readonly checkpoint: LogCheckpoint | null;
 }
@@ -17,6 +18,8 @@ export interface Batch {
 export interface BatchContent {
   readonly log: string;
   readonly root: string;
+  /** The latest time of any record so far, ISO 8601; "" in a new log. */
+  readonly latest: string;
   /** True to begin with the header of a file. */
   readonly isFirst: boolean;
   /** Members of each record, JSON without braces. */
@@ -28,19 +31,23 @@ export interface BatchContent {
 /** Makes the lines that follow `start`. */
 export function batchAfter(
   start: ChainEnd,
-  { log, root, isFirst, records, signFrom }: BatchContent,
+  { log, root, latest: before, isFirst, records, signFrom }: BatchContent,
   keys: AuditKeys,
 ): Batch {
   const lines: string[] = [];
-  let end = start;
+  let [end, latest] = [start, before];
   const add = (members: string): void => {
     const next = recordLine(end, members);
     lines.push(next.line);
     end = next.end;
+    const time = /^"time":"([^"]+)/.exec(members)?.[1] ?? '';
+    if (time > latest) latest = time;
   };
   if (isFirst) {
     const header: SegmentHeader = { log, previous: end.head, root };
-    add(`${timeMember()},"segment":${JSON.stringify({ version: FORMAT_VERSION, ...header })}`);
+    const time = new Date().toISOString();
+    const segment = { version: FORMAT_VERSION, ...header, ...(latest > time && { latest }) };
+    add(JSON.stringify({ time, segment }).slice(1, -1));
   }
   for (const record of records) add(record);
   let checkpoint: LogCheckpoint | null = null;
@@ -48,7 +55,7 @@ export function batchAfter(
     checkpoint = keys.sign({ log, ...end, time: Math.floor(Date.now() / 1000) });
     add(`${timeMember()},"checkpoint":${JSON.stringify(checkpointJson(checkpoint))}`);
   }
-  return { bytes: Buffer.from(`${lines.join('\n')}\n`, 'utf8'), end, checkpoint };
+  return { bytes: Buffer.from(`${lines.join('\n')}\n`, 'utf8'), end, latest, checkpoint };
 }
 
 /** When a record was asked for, as a member of it. */

@@ -5,6 +5,8 @@ export interface FoundLog {
   /** Name of the log, hex; null when there is none yet. */
   readonly log: string | null;
   readonly end: ChainEnd;
+  /** The latest time of any record, ISO 8601. After a clock was set back, that is not the time of the last one. */
+  readonly latest?: string;
   /** Bytes after the last record that are no record. The next write overwrites them. */
   readonly cut: number;
   /** True when that cannot come from an interrupted write. */

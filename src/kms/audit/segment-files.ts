@@ -9,7 +9,7 @@ import { freeBytesAt, whyUnopenable } from '../store/disk-probes.js';
 import { DurableFiles } from '../../lib/files/durable-files.js';
 import { type ChainEnd, NO_RECORDS } from './chain.js';
 import type { DiskUsage, FoundLog, RecordStore } from './record-store.js';
-import { readSegment, unknownVersion } from './segment.js';
+import { latestTimeOf, readSegment, unknownVersion } from './segment.js';
 
 /** `audit-<number of the first record>.jsonl`, so that names sort like the records. */
 const SEGMENT = /^audit-(\d{15})\.jsonl$/;
@@ -124,7 +124,9 @@ export class SegmentFiles implements RecordStore {
     let found: FoundLog = { log: null, end: NO_RECORDS, cut: 0, isDamaged: false };
     for (const name of names.toReversed()) {
       const bytes = await readWholeFile(this.#path(name), MAX_SEGMENT, { noLink: true });
+      let latest = '';
       const { segment, length, leftover, isDamaged } = readSegment(bytes, (record) => {
+        if (latestTimeOf(record) > latest) latest = latestTimeOf(record);
         const unknown = unknownVersion(record);
         if (unknown !== null) throw new Error(`${name} cannot be continued: ${unknown}`);
       });
@@ -132,7 +134,7 @@ export class SegmentFiles implements RecordStore {
         found = { ...found, cut: leftover, isDamaged };
         [this.#name, this.#size, this.#at, this.#writtenTo] = [name, bytes.length, length, length + leftover];
       }
-      if (segment !== null) return { ...found, log: segment.header.log, end: segment.end };
+      if (segment !== null) return { ...found, log: segment.header.log, end: segment.end, latest };
     }
     return found;
   }

@@ -73,6 +73,12 @@ export function headerOf(record: LogRecord): SegmentHeader | null {
   return { log, previous, root };
 }
 
+/** The time of a record, ISO 8601 or "". For a header, it is the latest time of that record and of all before it. */
+export function latestTimeOf({ time, segment }: LogRecord): string {
+  const latest = (isJsonObject(segment) ? segment['latest'] : undefined) ?? time;
+  return typeof latest === 'string' ? latest : '';
+}
+
 /** The position before a record that is a header; null for any other. */
 function startOf(record: LogRecord | null): Segment | null {
   const header = record === null ? null : headerOf(record);

@@ -7,7 +7,7 @@ import { type LinkedRecord, LogReader, recordRange } from './log-reader.js';
 import { readCheckpoint } from './read-checkpoint.js';
 import { readLogFile } from './read-log.js';
 import { type Expiry, expiryIn } from './retention.js';
-import type { LogRecord, SegmentHeader } from './segment.js';
+import { latestTimeOf, type LogRecord, type SegmentHeader } from './segment.js';
 import { segmentNames } from './segment-files.js';
 
 /** A KMS signs at the end of the write that passes its interval, and one write has some hundred records at most. */
@@ -171,14 +171,15 @@ export class LogCheck {
     };
   }
 
-  #begin({ record: { time }, before, end }: LinkedRecord): void {
+  #begin({ record, before, end }: LinkedRecord): void {
     const { root, isPartial, since = null } = this.#options;
     const { header } = this.#reader;
     this.#unsignedFrom = end.count;
     // The reader has reported that.
     if (header === null) return;
     if (root !== null && header.root !== root) this.#reader.report(`the log is of a KMS with root ${header.root}`);
-    const isEarlyEnough = since !== null && typeof time === 'string' && time < since;
+    const time = latestTimeOf(record);
+    const isEarlyEnough = since !== null && time !== '' && time < since;
     if (!isPartial && !isEarlyEnough) this.#missingThrough = before.count;
   }
 

@@ -37,6 +37,8 @@ function damage(path = ''): void {
 it.each([
   ['goes on', STEADY],
   ['was years behind for a while', [1, 2, 3, 4, 5, 6, -900, -899, -898, -897, -896, 8, 9, 10]],
+  ['was set back within one file', [1, 2, 9, 3, 4, 5, 6, 7]],
+  ['was set back within the next file', [1, 2, 3, 9, 4, 5, 6, 7]],
   ['was years ahead for a while', [1, 2, 900, 901, 902, 903, 5, 6, 7, 8, 9, 10]],
 ])('gives the releases that a reading of all would give, where the clock %s', async (_, days) => {
   const directory = await logOf(days);
@@ -45,6 +47,21 @@ it.each([
     const out = all.filter((line) => (JSON.parse(line) as { time: string }).time >= since);
     expect(await exported(directory, { since }), since).toEqual({ status: 0, out, err: '' });
   }
+});
+
+it('finds a record from before the clock was set back, also across restarts', async () => {
+  const directory = await logOf([1]);
+  for (const [number, releases] of [
+    [9, 1],
+    [2, 100],
+    [3, 100],
+  ] as const) {
+    vi.setSystemTime(day(number));
+    const { audit } = await openLog(directory);
+    for (let done = 0; done < releases; done++) await audit.append(releaseOf(APP, 'peer'));
+    await audit.close();
+  }
+  expect(await exported(directory, { since: day(8) })).toMatchObject({ status: 0, out: { length: 1 }, err: '' });
 });
 
 it('reads no earlier file, and verifies the one that holds the time', async () => {
