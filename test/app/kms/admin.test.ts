@@ -51,6 +51,14 @@ describe('the socket of administrators', () => {
     });
   });
 
+  it('comes back after it was deleted', async () => {
+    const socket = await startKms();
+    rmSync(socket);
+    await expect.poll(() => existsSync(socket), { timeout: 20_000 }).toBe(true);
+    expect(statSync(socket).mode & 0o777).toBe(0o600);
+    expect((await callAdmin(socket, 'GetStatus')).json()).toMatchObject({ life: 'serving' });
+  });
+
   it('never keeps a KMS from starting', async () => {
     const workspace = createWorkspace();
     const warnings: string[] = [];
