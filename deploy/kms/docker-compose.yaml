@@ -8,8 +8,6 @@ x-configuration: &configuration |
   cert_dir = "/var/lib/kms/keys"
   # Older records are deleted, so save them before that. The disk must hold the others (docs/performance.md).
   audit.retention_days = 400
-  # Applications get no certificate for these names. List the KMSs that `join` does not name, also those that you plan.
-  reserved_names = ["<DNS name of another KMS>"]
   # The first KMS has none of the next three settings: it waits for Onboard.Bootstrap. Every other gets its keys by them.
   expected_root = "<root public key>"
   join = ["https://<another KMS>"]

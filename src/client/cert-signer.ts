@@ -21,11 +21,16 @@ export interface CertificateRequest extends WantedCertificate {
   readonly proof?: Uint8Array | null;
 }
 
+/** All in PEM. */
+export interface SignedChain {
+  /** Leaf first, root last. */
+  readonly certificateChain: string[];
+  /** The anchor under which only the KMS verifies; "" where the signer has given none. */
+  readonly kmsServerCa: string;
+}
+
 /** Port: signs the application's certificates, with the application's own CA or by asking the KMS. */
 export interface CertSigner {
-  /**
-   * PEM certificates, leaf first, root last.
-   * @throws ServiceError for what the signer refuses, EvidenceSourceError from `attest`
-   */
-  sign(request: CertificateRequest, signal?: AbortSignal): Promise<readonly string[]>;
+  /** @throws ServiceError for what the signer refuses, EvidenceSourceError from `attest` */
+  sign(request: CertificateRequest, signal?: AbortSignal): Promise<SignedChain>;
 }

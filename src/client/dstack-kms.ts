@@ -155,8 +155,8 @@ export class DstackKms {
     const attest = (): Promise<Attestation> => this.#evidence.attest(certificateReportData(key.spki), marked);
     const { csr, signature } = await attestedCsr({ ...wanted, key, attest });
     const proof = await proofForCertificate(key, wanted, this.#prove, clock());
-    const chain = await this.#ask((kms) => kms.signCert(csr, signature, this.#vmConfig, undefined, proof));
-    return new TlsKey(p256KeyToPem(key), chain);
+    const signed = await this.#ask((kms) => kms.signCert(csr, signature, this.#vmConfig, undefined, proof));
+    return new TlsKey(p256KeyToPem(key), signed.certificateChain);
   }
 
   /**

@@ -6,6 +6,8 @@ import { declaredKeysOf, epochsOf, sealedEnvKeyOf } from './app-keys.js';
 import type { KmsAppKeys, KmsKeySource } from './provision.js';
 import { certificateEnd } from '../lib/x509/certificate-end.js';
 import { decodeCsr } from '../lib/x509/csr.js';
+import { verifiedServerCa } from '../lib/x509/server-ca.js';
+import type { SignedChain } from './cert-signer.js';
 import { caName } from '../lib/x509/root-list.js';
 import {
   type ClientCertificateOptions,
@@ -44,7 +46,7 @@ export interface KmsClient extends KmsKeySource {
   /** One named key (spec/api.md section 2.1). */
   getKey(name: string, epochs?: EpochOptions): Promise<KeyWithEpochs>;
   /**
-   * PEM chain, leaf first (notes/kms.md section 13.6), from any KMS under a root known beforehand. `csr` is version 2.
+   * A certificate (notes/kms.md section 13.6), from any KMS under a root known beforehand. `csr` is version 2.
    */
   signCert(
     csr: Uint8Array,
@@ -52,7 +54,7 @@ export interface KmsClient extends KmsKeySource {
     vmConfig: string,
     signal?: AbortSignal,
     proof?: Uint8Array | null,
-  ): Promise<readonly string[]>;
+  ): Promise<SignedChain>;
   /** These trust the KMS as `signCert` does. Their messages are written and read in guest-agent/. */
   getMeta(signal: AbortSignal): Promise<ResponseOf<'GetMeta'>>;
   getSealedEnvPubKey(appId: Uint8Array, signal: AbortSignal): Promise<ResponseOf<'GetSealedEnvPubKey'>>;
@@ -257,7 +259,10 @@ export function createKmsClient(options: KmsClientOptions): KmsClient {
         },
         (fields) => anchors.provenChain(chainIn(fields)),
       );
-      return chainIn(response);
+      const certificateChain = [...chainIn(response)];
+      // The signing root follows the application's CA.
+      const kmsServerCa = verifiedServerCa(response.optionalString('server_ca') ?? '', certificateChain[2] ?? '') ?? '';
+      return { certificateChain, kmsServerCa };
     },
   };
 }

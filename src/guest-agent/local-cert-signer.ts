@@ -43,7 +43,7 @@ export function createLocalCertSigner({ caKey, caCert, appId, clock }: LocalCert
         },
         ca,
       );
-      return [certificatePem(leaf), ca.certificatePem];
+      return { certificateChain: [certificatePem(leaf), ca.certificatePem], kmsServerCa: '' };
     },
   };
 }

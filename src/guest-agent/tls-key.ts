@@ -5,15 +5,13 @@ import { certificateReportData } from '../lib/crypto/report-data.js';
 import { invalidArgument } from '../lib/errors/service-error.js';
 import { withContext } from '../lib/errors/with-context.js';
 import { LAST_SECOND } from '../lib/x509/validity.js';
-import type { CertificateRequest, CertSigner, WantedCertificate } from '../client/cert-signer.js';
+import type { CertificateRequest, CertSigner, SignedChain, WantedCertificate } from '../client/cert-signer.js';
 import { type Prove, proofForCertificate } from '../client/prove.js';
 
 /** A key with its certificate chain, as returned by GetTlsKey and Tappd.DeriveKey. */
-export interface TlsKey {
+export interface TlsKey extends SignedChain {
   /** PKCS#8 PEM, P-256. */
   readonly key: string;
-  /** PEM, leaf first, root last. */
-  readonly certificateChain: string[];
 }
 
 export interface TlsKeys {
@@ -52,7 +50,7 @@ export function createTlsKeys({ evidence, signer, k256Key, random, proofs }: Tls
     };
     return {
       key: p256KeyToPem(key),
-      certificateChain: [...(await signer.sign({ ...wanted, key, attest }, options?.signal))],
+      ...(await signer.sign({ ...wanted, key, attest }, options?.signal)),
     };
   };
   return {

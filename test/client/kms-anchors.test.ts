@@ -74,7 +74,7 @@ async function chainFrom(client: KmsClient, key = randomP256Key(randomBytes)): P
   const attest = () => machine.attest(certificateReportData(key.spki));
   const request = { key, attest, subject: 'a', altNames: [], notBefore: null, notAfter: null, ...usage };
   const { csr, signature } = await attestedCsr(request);
-  return client.signCert(csr, signature, '');
+  return client.signCert(csr, signature, '').then(({ certificateChain }) => certificateChain);
 }
 
 /** Another serial number under the same key and signature. */

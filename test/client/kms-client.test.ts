@@ -278,7 +278,7 @@ it('createKmsClient goes on when the certificate of the known root has ended, un
   const known = (key: P256Key) => ({ rootPem: certificatePem(issueRootCa(key, ended)), rootSpki: key.spki });
   const { client, kms: server } = await start({}, known(ROOT_KEY));
   const { csr, signature } = await certificateRequest();
-  expect(await client.signCert(csr, signature, '')).toHaveLength(3);
+  expect(await client.signCert(csr, signature, '')).toHaveProperty('certificateChain.length', 3);
   expect(await client.getKey('a')).toHaveProperty('key');
   const stranger = clientOf(server.url, known(new P256Key(new Uint8Array(32).fill(7))));
   await expect(stranger.signCert(csr, signature, '')).rejects.toEqual(failure('KMS_NOT_TRUSTED'));
@@ -293,7 +293,7 @@ describe('createKmsClient while collateral cannot be had', () => {
   it('has certificates signed by a KMS under the known root, and takes no keys', async () => {
     const { client } = await start({}, { verifier: blind, rootPem: ROOT_PEM });
     const { csr, signature } = await certificateRequest();
-    expect(await client.signCert(csr, signature, '')).toHaveLength(3);
+    expect(await client.signCert(csr, signature, '')).toHaveProperty('certificateChain.length', 3);
     await expect(client.getAppKey('')).rejects.toMatchObject({ name: 'CollateralError' });
   });
 

@@ -36,8 +36,9 @@ func main() {
 	wanted := &guestagentv1.GetTlsKeyArgs{Subject: "client", UsageRaTls: true, UsageClientAuth: true}
 	identity := must(agent.GetTlsKey(ctx, wanted))
 	chain := identity.CertificateChain
+	// Only the KMS verifies under this CA. The root of the chain also certifies applications.
 	roots := x509.NewCertPool()
-	roots.AppendCertsFromPEM([]byte(chain[len(chain)-1]))
+	roots.AppendCertsFromPEM([]byte(identity.KmsServerCa))
 	certificate := must(tls.X509KeyPair([]byte(strings.Join(chain, "")), []byte(identity.Key)))
 	config := &tls.Config{RootCAs: roots, Certificates: []tls.Certificate{certificate}}
 

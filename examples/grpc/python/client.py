@@ -17,8 +17,11 @@ with grpc.insecure_channel(f"unix:{socket}") as channel:
     wanted = GetTlsKeyArgs(subject="client", usage_ra_tls=True, usage_client_auth=True)
     identity = agent.GetTlsKey(wanted, timeout=30)
 
+# Only the KMS verifies under this CA. The root of the chain also certifies applications.
+if not identity.kms_server_ca:
+    sys.exit("the agent has no server CA of the KMS")
 credentials = grpc.ssl_channel_credentials(
-    root_certificates=identity.certificate_chain[-1].encode(),
+    root_certificates=identity.kms_server_ca.encode(),
     private_key=identity.key.encode(),
     certificate_chain="".join(identity.certificate_chain).encode(),
 )

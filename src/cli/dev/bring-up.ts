@@ -9,7 +9,7 @@ import { DEVELOPMENT_GCP_PROJECT } from '../../simulator/tpm/tpm-pki.js';
 import { withEditLock } from '../policy/edit-lock.js';
 import { answered, ok, opened, refusalOf } from './responses.js';
 import { awaitOnboarding, bootstrap, caPublicKey, hasRootKeys, systemRoot } from './bootstrap.js';
-import { type ClientPair, kmsCaOf, OTHER_APPS, writeClients } from './clients.js';
+import { type ClientPair, kmsCaOf, OTHER_APPS, serverCaFile, writeClients } from './clients.js';
 import { type DstackProcess, startDstack } from './child.js';
 import { writeExpectFile } from './expectations.js';
 import { readManifest } from '../shared/development/folder.js';
@@ -154,7 +154,9 @@ export async function describeSystem(
   const kmsCa = kmsCaOf(workspace);
   const kms = tlsClient(kmsUrl, kmsCa, null);
   const response = ok(await kms.post('/prpc/GetTempCaCert?json', {})).json();
+  const meta = ok(await kms.post('/prpc/GetMeta?json', {})).json();
   await kms.close();
+  writeFileSync(serverCaFile(workspace), String(meta['server_ca']));
   const tempCa = { cert: String(response['temp_ca_cert']), key: String(response['temp_ca_key']) };
   return {
     directory,

@@ -78,8 +78,11 @@ export async function attestedPair(
   return { cert: certificatePem(certificate), key: p256KeyToPem(key), spki: key.spki };
 }
 
-/** Path of the CA file for clients. */
+/** Path of the root CA, under which the KMS and all applications verify. */
 export const kmsCaOf = ({ paths }: Workspace): string => join(paths.clients, 'kms-ca.pem');
+
+/** Path of the CA under which only the KMS verifies. */
+export const serverCaFile = ({ paths }: Workspace): string => join(paths.clients, 'kms-server-ca.pem');
 
 /** For `curl -K`: the options with which it calls the KMS as that client. */
 export const curlOptionsFile = ({ paths }: Workspace, name: string): string => join(paths.clients, `${name}.curl`);
@@ -119,7 +122,8 @@ export async function writeClients(workspace: Workspace, app: Application, tempC
 }
 
 function writeCurlOptions(workspace: Workspace, name: string, pair: Partial<ClientPair>): void {
-  const options = Object.entries({ cacert: kmsCaOf(workspace), ...pair });
+  // Beside `cacert`, curl still trusts the system's folder of public CAs.
+  const options = Object.entries({ cacert: serverCaFile(workspace), capath: '/dev/null', ...pair });
   const lines = options.map(([option, path]) => `${option} = ${JSON.stringify(path)}\n`);
   writeFileSync(curlOptionsFile(workspace, name), lines.join(''));
 }

@@ -4,6 +4,7 @@ import { printOnTerminal } from '../terminal-io.js';
 import { acknowledgeCommand, EXIT_STATUS, kmsAdminCommands } from './admin-definition.js';
 import { backupCommand, restoreCommand, verifyBackupCommand } from './backup/definition.js';
 import type { IssuerOptions } from './issuer.js';
+import type { ServerCaOptions } from './server-ca.js';
 import { limitKmsHeap } from '../../daemon/heap-limits.js';
 import { startsQuickly } from '../../lib/config/quick-start.js';
 import type { PastOptions } from './check/served-applications.js';
@@ -18,6 +19,7 @@ export function kmsCommand(): Command {
     .addCommand(finishCommand())
     .addCommand(checkCommand())
     .addCommand(issuerCommand())
+    .addCommand(serverCaCommand())
     .hook('preSubcommand', async (_kms, subcommand) => {
       if (subcommand.name() !== 'issuer') return;
       const advice = (await import('./issuer.js')).developmentAdvice();
@@ -95,5 +97,21 @@ function issuerCommand(): Command {
     .action(async (options: IssuerOptions & { readonly json: boolean }) => {
       const [{ writeIssuer }, { runCommand }] = await Promise.all([import('./issuer.js'), import('../run-command.js')]);
       await runCommand(options.json, (io) => writeIssuer(options, io));
+    });
+}
+
+function serverCaCommand(): Command {
+  return new Command('server-ca')
+    .description('print the CA certificate under which curl and other TLS clients accept only the KMS')
+    .requiredOption('-k, --kms-url <url>', 'main port of the KMS')
+    .requiredOption('--root-ca <file>', 'root CA certificate of the KMS, or its `ca_pubkey` in hex')
+    .option('--json', 'print the result as JSON', false)
+    .addHelpText('after', EXIT_STATUS)
+    .action(async (options: ServerCaOptions & { readonly json: boolean }) => {
+      const [{ printServerCa }, { runCommand }] = await Promise.all([
+        import('./server-ca.js'),
+        import('../run-command.js'),
+      ]);
+      await runCommand(options.json, (io) => printServerCa(options, io));
     });
 }

@@ -115,7 +115,7 @@ export function kmsService(dependencies: KmsDependencies, metrics: MetricsText |
             shownRoot: shown.epochFor(call.session?.hello),
             ...originOf(call, dependencies),
           };
-          return { certificateChain: [...(await signCertificate(request, release))] };
+          return signCertificate(request, release);
         },
         { maxBody: EVIDENCE_BODY, strict: true, releases: true },
       ),
@@ -241,6 +241,7 @@ function metaResponse(
   const { gatewayAppId, kmsContractAddress, chainId, appImplementation, authApiInfo } = meta.authorizer;
   return {
     caCert: meta.rootCaCert,
+    serverCa: meta.serverCa,
     allowAnyUpgrade: development,
     k256Pubkey: meta.k256PublicKey,
     ...(bootstrapInfo === null ? {} : { bootstrapInfo: bootstrapResponse(bootstrapInfo) }),

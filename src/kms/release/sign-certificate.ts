@@ -19,6 +19,7 @@ import type { CertificateEvidence } from '../../lib/x509/dstack-extensions.js';
 import { serialNumber } from '../../lib/x509/issue.js';
 import { certificatePem } from '../../lib/x509/pem.js';
 import { issueAppCa, issueAppLeaf } from '../../lib/x509/profiles.js';
+import { serverCaOf } from '../../lib/x509/server-ca.js';
 import { defaultValidity, LAST_SECOND, type Validity } from '../../lib/x509/validity.js';
 import { verifyCsr } from '../../lib/x509/verify-csr.js';
 import { admit } from '../admission/admit.js';
@@ -47,6 +48,14 @@ export interface SignCertificateRequest extends Pick<AppKeyRequest, 'launchTicke
   readonly identified?: (verified: VerifiedAttestation) => void;
 }
 
+/** All in PEM. */
+export interface SignedCertificate {
+  /** Leaf first. */
+  readonly certificateChain: string[];
+  /** "" unless the certificate can call the KMS. */
+  readonly serverCa: string;
+}
+
 export interface SignCertificateDependencies extends ReleaseDependencies {
   readonly verifier: AttestationVerifier;
   /** Unix seconds. */
@@ -56,7 +65,7 @@ export interface SignCertificateDependencies extends ReleaseDependencies {
 }
 
 /**
- * SignCert (notes/kms.md section 13.6): a certificate chain in PEM, leaf first. The decision rests on the evidence
+ * SignCert (notes/kms.md section 13.6): a certificate with its chain. The decision rests on the evidence
  * inside the request, which must be bound to the certified key. The CA is that of the measured app epoch, or of the
  * current one if that is unknown. The steps in order; those of `admit` are the same for every release.
  * @throws ServiceError INVALID_ARGUMENT (version, request, signature, proof), VerificationError in the context "Quote
@@ -65,7 +74,7 @@ export interface SignCertificateDependencies extends ReleaseDependencies {
 export async function signCertificate(
   request: SignCertificateRequest,
   dependencies: SignCertificateDependencies,
-): Promise<readonly string[]> {
+): Promise<SignedCertificate> {
   const { self, verifier, rules, keyring, clock, reserved, releases } = dependencies;
   const csr = decodeSigned(request);
   const { config } = csr;
@@ -120,7 +129,10 @@ export async function signCertificate(
   await releases.append({ method: 'SignCert', peer: request.peer, verified, admission, certificate });
   const epochs = { signer: keyEpochs.rootEpoch, oldest: rules.authorizer.grantRules.served.oldestRootEpoch };
   const roots = rootsOfChain(gatewayRole(config.subject, admission), epochs, keyring, longest);
-  return [certificatePem(leaf), appCa.certificatePem, ...roots];
+  return {
+    certificateChain: [certificatePem(leaf), appCa.certificatePem, ...roots],
+    serverCa: config.withAttestation && config.clientAuth ? serverCaOf(rootCa) : '',
+  };
 }
 
 function decodeSigned({ apiVersion, csr, signature }: SignCertificateRequest): Csr {

@@ -7,13 +7,15 @@ import type { LogCheckpoint } from '../audit/log-checkpoint.js';
 import type { HeldEpoch, Keyring } from '../keys/keyring.js';
 import { PUBLIC_ANSWER_MS } from '../self/self-authorization.js';
 import { perObject } from '../../lib/async/per-object.js';
+import { serverCaOf } from '../../lib/x509/server-ca.js';
 import { asNewest, storedRoot } from '../keys/stored-roots.js';
 
 /** Public information about a KMS. */
 export interface Meta {
-  /** Of the root that the connection shows, as the next two and `bootstrapInfo` are. */
+  /** Of the root that the connection shows, as the next three and `bootstrapInfo` are. */
   readonly rootEpoch: number;
   readonly rootCaCert: string;
+  readonly serverCa: string;
   readonly k256PublicKey: Uint8Array;
   /** Development mode: every genuine machine gets keys. */
   readonly development: boolean;
@@ -51,6 +53,7 @@ export function createMeta(
     return {
       backup,
       rootCaCert: root.rootCa.certificatePem,
+      serverCa: serverCaOf(root.rootCa),
       k256PublicKey: root.k256.publicKey,
       development: authorizer.development,
       bootstrapInfo: made === null ? null : parseBootstrapInfo(made),

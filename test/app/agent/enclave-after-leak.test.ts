@@ -147,7 +147,7 @@ it('a caller that names no root gets certificates and tokens until a leak, and t
     return (await client.call('IssueJwtSvid', { audiences: ['a'], challenge, attestation })).json();
   }
   await rotate(kms, false);
-  expect(await unpinned().signCert(csr, signature, '')).toHaveLength(3);
+  expect(await unpinned().signCert(csr, signature, '')).toHaveProperty('certificateChain.length', 3);
   expect(await tokenOnUnboundSession()).toHaveProperty('token');
 
   await rotate(kms, true);

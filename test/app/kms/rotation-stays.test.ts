@@ -55,7 +55,7 @@ async function rotated(leaked = false) {
     const attest = () => machineOf(STAYS).attest(certificateReportData(key.spki));
     const request = { ...usage, key, subject, altNames: [], notBefore: null, notAfter: null, attest };
     const { csr, signature } = await attestedCsr(request);
-    const chain = await clientOf(pin).signCert(csr, signature, '');
+    const { certificateChain: chain } = await clientOf(pin).signCert(csr, signature, '');
     const [file, ca] = [kms.path('chain.pem'), kms.path('ca.pem')];
     writeFileSync(file, chain.join(''));
     const under = [0, 1].filter((epoch) => {

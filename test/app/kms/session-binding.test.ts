@@ -262,7 +262,7 @@ describe('createKmsClient', () => {
     expect((await client.getKey('n')).key.length).toBe(32);
     expect((await client.getAppKey('')).k256Key.length).toBe(32);
     const { csr, signature } = await certificateRequest();
-    expect((await client.signCert(csr, signature, '')).length).toBe(3);
+    expect((await client.signCert(csr, signature, '')).certificateChain.length).toBe(3);
   });
 
   it('refuses a machine in the middle that relays the evidence of the KMS', async () => {

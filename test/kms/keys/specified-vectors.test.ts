@@ -174,7 +174,12 @@ it('the agent signs a digest above the group order as the page does', () => {
 });
 
 it("Tappd's P-256 key is the named key, in the encodings that the page spells out", async () => {
-  const tlsKeys = createTlsKeys({ ...boot, evidence: tdx(), signer: { sign: async () => [] }, random: randomBytes });
+  const tlsKeys = createTlsKeys({
+    ...boot,
+    evidence: tdx(),
+    signer: { sign: async () => ({ certificateChain: [], kmsServerCa: '' }) },
+    random: randomBytes,
+  });
   const usages = { serverAuth: false, clientAuth: false, embedQuote: false, embedAppInfo: false };
   const wanted = { subject: '', altNames: [], notBefore: null, notAfter: null, ...usages };
   const { scalar, point, spki, pkcs8 } = p256KeyFromPem((await tlsKeys.derived(input('path'), wanted)).key);

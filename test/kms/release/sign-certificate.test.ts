@@ -98,7 +98,9 @@ async function certified(
   const imageHash = (JSON.parse(genuine.stack.config) as { os_image_hash: string }).os_image_hash;
   const attestation: Attestation = { ...genuine, stack: { ...genuine.stack, config: embedded(imageHash) } };
   const { csr, signature } = signCsr(appKey, config, encodeAttestation(attestation));
-  const [leaf = ''] = await signCertificate(
+  const {
+    certificateChain: [leaf = ''],
+  } = await signCertificate(
     {
       apiVersion: 2,
       csr,
@@ -184,7 +186,9 @@ describe('the app info of a signed certificate', () => {
       const rules = { ...dependencies.rules, gcpProjects: [DEVELOPMENT_GCP_PROJECT] };
       const evidence = encodeAttestation(await machine.attest(certificateReportData(appKey.spki)));
       const caller = { launchTicket: '', boundMachine: null, sender: 'peer', peer: 'tcp:192.0.2.1:1' };
-      const [leaf = ''] = await signCertificate(
+      const {
+        certificateChain: [leaf = ''],
+      } = await signCertificate(
         { apiVersion: 2, ...signCsr(appKey, config, evidence), vmConfig, ...caller },
         { ...dependencies, rules, verifier: verifierOf(machine) },
       );
@@ -198,7 +202,9 @@ describe('the app info of a signed certificate', () => {
     const machine = tdx();
     const evidence = encodeAttestation(await machine.attest(certificateReportData(appKey.spki)));
     const caller = { apiVersion: 2, vmConfig: '{}', launchTicket: '', boundMachine: null, sender: '', peer: '' };
-    const [leaf = ''] = await signCertificate(
+    const {
+      certificateChain: [leaf = ''],
+    } = await signCertificate(
       { ...caller, ...signCsr(appKey, config, evidence) },
       { ...dependencies, verifier: verifierOf(machine) },
     );
@@ -255,7 +261,9 @@ describe('a machine that has booted', () => {
     await machine.emitEvent?.('system-ready', new Uint8Array());
     const evidence = encodeAttestation(await machine.attest(certificateReportData(appKey.spki)));
     const caller = { vmConfig: '', launchTicket: '', boundMachine: null, sender: 'peer', peer: 'tcp:192.0.2.1:1' };
-    const [leaf = ''] = await signCertificate(
+    const {
+      certificateChain: [leaf = ''],
+    } = await signCertificate(
       { apiVersion: 2, ...signCsr(appKey, config, evidence), ...caller, ...sent },
       { ...dependencies, verifier: verifierOf(machine) },
     );

@@ -97,7 +97,9 @@ export function releasing(decision: Partial<Authorization> = {}, changes: Partia
     },
     SignCert(more: Partial<SignCertificateRequest> = {}, config: Partial<CsrConfig> = {}) {
       const signed = signCsr(callerKey, { ...CSR, ...config }, certificateReportData(callerKey.spki));
-      return signCertificate({ ...origin, apiVersion: 2, ...signed, ...more }, dependencies);
+      return signCertificate({ ...origin, apiVersion: 2, ...signed, ...more }, dependencies).then(
+        ({ certificateChain }) => certificateChain,
+      );
     },
     IssueSvid({ challenge = fresh, ...more }: Partial<SvidRequest> = {}) {
       const attestation = svidReportData(callerKey.spki, challenge);

@@ -152,7 +152,8 @@ export class Guest {
     const request = (await at.machine.credential()).request(subject);
     const chain =
       this.deployment.flow === 'own'
-        ? await this.#own(port, at.machine, (client) => client.signCert(request.csr, request.signature, ''))
+        ? (await this.#own(port, at.machine, (client) => client.signCert(request.csr, request.signature, '')))
+            .certificateChain
         : ((await this.#call(port, at, 'SignCert', request))['certificate_chain'] as string[]);
     return chain.map(certificateOf);
   }

@@ -37,7 +37,7 @@ export const appCaKey = keyring.current.deriver.appCa(appId, 0);
 export const appKey = randomP256Key(randomBytes);
 
 /** SignCert: the chain, leaf first. */
-async function signCert(): Promise<readonly string[]> {
+async function signCert(): ReturnType<typeof signCertificate> {
   const wanted = {
     organization: 'Örg',
     subject: 'app',
@@ -111,7 +111,7 @@ function der(pem = ''): Uint8Array {
 }
 
 const { rpcKey, rootCa, tmpCa } = keys;
-const [appLeaf, appCa = ''] = await signCert();
+const [appLeaf, appCa = ''] = (await signCert()).certificateChain;
 const [tlsLeaf] = await getTlsKey(appCa);
 
 /** DER. */

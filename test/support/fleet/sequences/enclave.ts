@@ -73,7 +73,7 @@ export class Enclave {
     for (const name of state.listed) {
       const kms = createKmsClient({ ...this.#options, url: `https://localhost:${await network.address(name, 'url')}` });
       try {
-        this.certifiers.add(hex(keyIn(String((await kms.signCert(csr, signature, '')).at(-1)))));
+        this.certifiers.add(hex(keyIn(String((await kms.signCert(csr, signature, '')).certificateChain.at(-1)))));
       } catch (error) {
         if (
           !(error instanceof KmsClientError) ||

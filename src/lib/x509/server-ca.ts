@@ -1,0 +1,34 @@
+// The server CA is a root's own name and key, signed once more with a path length of 0. A root signs the KMS's TLS
+// certificate directly, and an application's only through the application's CA. So under this anchor only the KMS verifies.
+import { perObject } from '../async/per-object.js';
+import { verifyP256 } from '../crypto/p256.js';
+import { equalBytes } from '../encoding/bytes.js';
+import { DstackError, orNull } from '../errors/base.js';
+import { parseCertificate } from './certificate.js';
+import type { CertificateAuthority } from './certificate-authority.js';
+import { NO_DSTACK_EXTENSIONS } from './dstack-extensions.js';
+import { issueCertificate } from './issue.js';
+import { pathConstraintsOf } from './path-constraints.js';
+import { certificatePem, parsePemChain } from './pem.js';
+import { ROOT_CA_NAME } from './profiles.js';
+
+const certificateIn = (pem: string) => parseCertificate(parsePemChain(pem, 1)[0]);
+
+/** PEM. It is valid as long as the root's certificate. */
+export const serverCaOf = perObject((root: CertificateAuthority): string => {
+  const { notBefore, notAfter } = certificateIn(root.certificatePem);
+  const ca = { subject: ROOT_CA_NAME, spki: root.key.spki, caPathLength: 0, dstack: NO_DSTACK_EXTENSIONS };
+  return certificatePem(issueCertificate({ ...ca, validity: { notBefore, notAfter } }, root));
+});
+
+/**
+ * The server CA in `pem`, written anew so that no other certificate rides along; null for any other text.
+ * @param root a trusted certificate of the root's key in PEM, or its SubjectPublicKeyInfo
+ */
+export function verifiedServerCa(pem: string, root: string | Uint8Array): string | null {
+  return orNull(DstackError, () => {
+    const [ca, key] = [certificateIn(pem), typeof root === 'string' ? certificateIn(root).spki : root];
+    const isGenuine = equalBytes(ca.spki, key) && verifyP256(key, ca.tbs, ca.signature);
+    return isGenuine && pathConstraintsOf(ca).pathLength === 0 ? certificatePem(ca.raw) : null;
+  });
+}
