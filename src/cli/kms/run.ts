@@ -12,6 +12,7 @@ import { configReload } from '../../daemon/config-reload.js';
 import { serve } from '../../daemon/serve.js';
 import { becomeService } from '../../daemon/service-process.js';
 import { startTracing } from '../../daemon/telemetry/tracing.js';
+import { keepHeapTrimmed } from '../../daemon/trim-heap.js';
 import { ConfigError } from '../../lib/errors/config-error.js';
 import { curlOf, isEveryAddress, placeOf, urlOf } from '../announcement.js';
 import { shellWord } from '../shell-word.js';
@@ -48,6 +49,7 @@ export async function runKms(file: string | null, logLevel: string): Promise<voi
       service.announce((life === 'serving' ? servingLines : onboardLines)(config, address)),
   });
   const stopTracing = await startTracing('dstack-kms', log);
+  keepHeapTrimmed();
   await serve(service, {
     start: async () => void (await app.start()),
     stop: (graceMs) => app.stop(graceMs).finally(stopTracing),
