@@ -43,7 +43,7 @@ export function allowVersion(fleet: FleetFile, policy: PolicyDocument, edit: Edi
 
 export function removeVersions(policy: PolicyDocument, edit: EditOf<'remove-version' | 'remove-other-versions'>): void {
   if (policy.apps(edit.appId).length === 0) return;
-  // A malformed entry may hide a version, while its last valid form is still in force.
+  // A malformed entry may hide a version, which would be allowed again once that is corrected.
   const { composeHashes } = entryOf(policy, edit.appId).rules;
   const removed =
     edit.kind === 'remove-version' ? [edit.composeHash] : composeHashes.filter((hash) => !edit.kept.includes(hash));
