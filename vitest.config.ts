@@ -16,7 +16,7 @@ const SLOW_SUITES = [
   'test/{bench,bin,cli,deploy,docs,fuzz,native,scripts,web}/**/*.test.ts',
   'test/attestation/browser-bundle.test.ts',
   'test/client/package.test.ts',
-  'test/sdk/{endpoint,endpoint-keys,kept-connections,three-sdks,volume}.test.ts',
+  'test/sdk/{bursts,endpoint,endpoint-keys,kept-connections,three-sdks,volume}.test.ts',
   'test/verifier/same-verdict.test.ts',
   // These start a chain.
   'test/kms/policy/chain/**/*.test.ts',

@@ -3,7 +3,6 @@ import { isUint8Array } from 'node:util/types';
 import type { TlsKeyOptions } from '../../sdk/typescript/src/messages.js';
 import {
   checkTimeout,
-  type OptionRules,
   readCertificateOptions,
   readEpochs,
   readOptions,
@@ -11,7 +10,6 @@ import {
 } from '../../sdk/typescript/src/options.js';
 import type { AppraisalPolicy } from '../attestation/appraisal/policy.js';
 import { readTcbPolicy } from '../attestation/appraisal/tcb-policy.js';
-import type { TrustRoots } from '../attestation/trust-roots.js';
 import { PROOF_KEY_NAME, type ProofKey } from '../lib/crypto/key-proof.js';
 import { ConfigError } from '../lib/errors/config-error.js';
 import { readOrThrow } from '../lib/errors/format-error.js';
@@ -25,59 +23,53 @@ export function readFlag(name: string, value: unknown): boolean {
   return value === true;
 }
 
-/** Whatever relaxes a check is `literal`: no misspelling turns it on. */
-const OPTIONS: OptionRules<DstackKmsOptions> = {
-  known: {
-    urls: 'plain',
-    root: 'plain',
-    insecureAllowUnpinnedKms: 'literal',
-    insecureAllowUnattestedKms: 'literal',
-    attest: 'plain',
-    proofKey: 'plain',
-    proofEpochs: 'plain',
-    proxy: 'plain',
-    appId: 'vital',
-    sysConfigFile: 'plain',
-    vmConfig: 'plain',
-    mrConfig: 'plain',
-    launchTicket: 'plain',
-    bindSession: 'vital',
-    timeoutMs: 'plain',
-    sources: 'plain',
-    tcb: 'literal',
-    trustRoots: 'literal',
-  },
-  refused: /epoch|sessionbind/,
-};
+const OPTIONS = [
+  'urls',
+  'root',
+  'insecureAllowUnpinnedKms',
+  'insecureAllowUnattestedKms',
+  'attest',
+  'proofKey',
+  'proofEpochs',
+  'proxy',
+  'appId',
+  'sysConfigFile',
+  'vmConfig',
+  'mrConfig',
+  'launchTicket',
+  'bindSession',
+  'timeoutMs',
+  'sources',
+  'tcb',
+  'trustRoots',
+] as const;
 
-const TCB: OptionRules<Partial<AppraisalPolicy>> = {
-  known: {
-    acceptedTcbStatuses: 'literal',
-    acceptedAdvisoryIds: 'literal',
-    tcbGraceSeconds: 'literal',
-    minimumTcbEvaluationNumber: 'vital',
-    measurements: 'vital',
-    insecureAllowDebug: 'literal',
-  },
-};
+const TCB = [
+  'acceptedTcbStatuses',
+  'acceptedAdvisoryIds',
+  'tcbGraceSeconds',
+  'minimumTcbEvaluationNumber',
+  'measurements',
+  'insecureAllowDebug',
+] as const;
 
-const ROOTS: OptionRules<Partial<TrustRoots>> = {
-  known: { tdx: 'literal', nitroEnclave: 'literal', nitroTpm: 'literal', gcpTpm: 'literal', sevSnp: 'literal' },
-};
+const ROOTS = ['tdx', 'nitroEnclave', 'nitroTpm', 'gcpTpm', 'sevSnp'] as const;
 
 /** @throws ConfigError */
 export function checkOptions(given: DstackKmsOptions): DstackKmsOptions {
-  // Only then is a missing root no error.
-  const root = given?.insecureAllowUnpinnedKms ? 'vital' : 'plain';
-  const options = readOptions('DstackKms', given, { ...OPTIONS, known: { ...OPTIONS.known, root } }, invalid);
+  const options = readOptions('DstackKms', given, OPTIONS, invalid);
   const { urls } = options;
   if (!Array.isArray(urls) || urls.length === 0) throw invalid('urls must name at least one KMS, in an array');
   checkTimeout(options.timeoutMs, invalid);
-  for (const name of ['appId', 'sysConfigFile', 'mrConfig'] as const)
+  if (options.attest && options.appId)
+    throw invalid('appId cannot choose the application, because the evidence of attest names it. Leave appId out');
+  for (const name of ['sysConfigFile', 'mrConfig'] as const)
     if (options.attest && options[name]) warnOnce(`DstackKms ignores the option "${name}": attest makes the evidence`);
-  readOptions('trustRoots of DstackKms', options.trustRoots ?? {}, ROOTS, invalid);
   return {
     ...options,
+    ...(options.trustRoots && {
+      trustRoots: readOptions('trustRoots of DstackKms', options.trustRoots, ROOTS, invalid),
+    }),
     bindSession: readFlag('bindSession', options.bindSession),
     insecureAllowUnpinnedKms: readFlag('insecureAllowUnpinnedKms', options.insecureAllowUnpinnedKms),
     insecureAllowUnattestedKms: readFlag('insecureAllowUnattestedKms', options.insecureAllowUnattestedKms),

@@ -38,7 +38,7 @@ import type { DstackKmsOptions } from './options.js';
 import { type Prove, proofForCertificate, proveWith } from './prove.js';
 import { provisionFromKms } from './provision.js';
 import { checkKeyName, checkMissingEpochs, hasOption } from '../../sdk/typescript/src/missing-value.js';
-import { checkSurplus, EPOCH_NAME, readEpochs, refuseLateEpochs, SHAPES } from '../../sdk/typescript/src/options.js';
+import { checkSurplus, readEpochs } from '../../sdk/typescript/src/options.js';
 import { conceal, concealBytes, demandAwait } from '../../sdk/typescript/src/secret.js';
 
 const DER_SEQUENCE = 0x30;
@@ -66,7 +66,7 @@ export class DstackKms {
 
   /** @throws ConfigError CONFIG_INVALID for a malformed option, or without URLs */
   constructor(given: DstackKmsOptions) {
-    checkSurplus('DstackKms(options)', arguments, 1, EPOCH_NAME, invalid);
+    checkSurplus('DstackKms(options)', arguments, 1, invalid);
     const options = checkOptions(given);
     if (options.attest === undefined && options.appId === undefined && hasOption(given, 'appId'))
       throw invalid(NO_APP_ID);
@@ -118,7 +118,7 @@ export class DstackKms {
   }
 
   async #getKey(name: string, epochs: EpochOptions, all: ArrayLike<unknown>): Promise<KeyWithEpochs> {
-    refuseLateEpochs('getKey(name, epochs)', all, 2, invalid);
+    checkSurplus('getKey(name, epochs)', all, 2, invalid);
     const wanted = readEpochs('getKey', epochs, invalid);
     checkKeyName('name', name, invalid);
     checkMissingEpochs('getKey', all, 1, wanted, invalid);
@@ -137,7 +137,7 @@ export class DstackKms {
    * @throws as `getKey`
    */
   async getTlsKey(given: TlsKeyOptions = {}): Promise<TlsKey> {
-    checkSurplus('getTlsKey(options)', arguments, 1, SHAPES.certificate, invalid);
+    checkSurplus('getTlsKey(options)', arguments, 1, invalid);
     const options = checkCertificateOptions(given);
     const key = randomP256Key(random);
     const wanted = {
@@ -165,7 +165,7 @@ export class DstackKms {
    * @throws as `getKey`
    */
   async getAppKeys(epochs: EpochOptions = {}): Promise<string> {
-    refuseLateEpochs('getAppKeys(epochs)', arguments, 1, invalid);
+    checkSurplus('getAppKeys(epochs)', arguments, 1, invalid);
     const wanted = readEpochs('getAppKeys', epochs, invalid);
     checkMissingEpochs('getAppKeys', arguments, 0, wanted, invalid);
     await allowChecksWithoutBinding();

@@ -1,4 +1,4 @@
-import { checkSurplus, type OptionRules, readOptions } from '../../sdk/typescript/src/options.js';
+import { checkSurplus, readOptions } from '../../sdk/typescript/src/options.js';
 import { seal } from '../lib/crypto/sealed-env/cipher.js';
 import { encodeEnvelope } from '../lib/crypto/sealed-env/envelope.js';
 import { encodeVariables } from '../lib/crypto/sealed-env/variables.js';
@@ -20,11 +20,6 @@ export interface SealEnvOptions {
   readonly legacy?: boolean;
 }
 
-const OPTIONS: OptionRules<SealEnvOptions> = {
-  known: { url: 'plain', root: 'plain', appId: 'plain', legacy: 'vital' },
-  refused: /epoch/,
-};
-
 /**
  * Encrypts variables for one application, to a public key that the pinned KMS has signed. Needs no TEE.
  * @returns the content of the file
@@ -34,9 +29,9 @@ export async function sealEnv(
   variables: ReadonlyMap<string, string> | Readonly<Record<string, string>>,
   options: SealEnvOptions,
 ): Promise<Uint8Array> {
-  checkSurplus('sealEnv(variables, options)', arguments, 2, /epoch|legacy/, invalid);
+  checkSurplus('sealEnv(variables, options)', arguments, 2, invalid);
   const warn = (text: string): void => process.emitWarning(text, { code: 'DSTACK_SILENT_REPLICA' });
-  return sealVariables(variables, readOptions('sealEnv', options, OPTIONS, invalid), warn);
+  return sealVariables(variables, readOptions('sealEnv', options, ['url', 'root', 'appId', 'legacy'], invalid), warn);
 }
 
 export async function sealVariables(

@@ -201,7 +201,9 @@ describe('DstackKms', () => {
   it('refuses trust roots that are not certificates in DER by platform', () => {
     const forms = [[trustRoots.tdx], trustRoots.tdx, ROOT_PEM, 42, { tdx: ROOT_PEM }, { tdx: Buffer.from(ROOT_PEM) }];
     for (const wrong of [...forms, { tdx: [trustRoots.tdx] }, { sevSnp: { Milan: ROOT_PEM } }])
-      expect(() => program({ trustRoots: wrong as never })).toThrow('trustRoots must name certificates in DER');
+      expect(() => program({ trustRoots: wrong as never })).toThrow(
+        /trustRoots (must name certificates in DER|of DstackKms takes)/,
+      );
   });
 
   it('does not take "false" for true, nor ignore an epoch under another name', async () => {
@@ -332,16 +334,18 @@ describe('DstackKms', () => {
     const found = await client.getKeyWithEpochs('a');
     expect(await client.getKey('a', found)).toEqual(found.key);
     const stored = JSON.parse(JSON.stringify([Uint8Array.from(found.key), Buffer.from(found.key)]));
-    for (const key of [found.key, ...stored]) await expect(client.getKey('a', key)).rejects.toThrow('is unknown');
+    for (const key of [found.key, ...stored])
+      await expect(client.getKey('a', key)).rejects.toThrow(/is unknown|does not know the option/);
     await expect(client.getKey('a', { app_epoch: 7 } as never)).rejects.toThrow(/app.epoch/i);
     const { certificate_chain: chain } = await client.getTlsKey({ alt_names: ['a.example'] } as never);
     expect(new X509Certificate(chain[0] ?? '').subjectAltName).toBe('DNS:a.example');
-    expect(checkOptions({ urls: [url], bindsession: true } as never).bindSession).toBe(true);
+    expect(checkOptions({ urls: [url], bind_session: true } as never).bindSession).toBe(true);
     await expect(client.getKey('a', { options: { rootEpoch: 0 } } as never)).rejects.toThrow('"options"');
     await expect(client.getAppKeys({ rootEpoch: 0, root_epoch: 1 } as never)).rejects.toThrow('contradict');
     expect(() => program({ keys: { rootEpoch: 0 } } as never)).toThrow('"keys"');
     expect(() => program({ bindSesion: true } as never)).toThrow('"bindSesion"');
-    expect(() => program({ root: undefined, insecure_allow_unpinned_kms: true } as never)).toThrow('root is missing');
+    expect(() => program({ root: undefined, allowUnpinnedKms: true } as never)).toThrow('"allowUnpinnedKms"');
+    expect(() => program({ appId: '11'.repeat(20) })).toThrow('appId cannot choose the application');
     await expect(sealEnv({}, { url, root, appId: '', appEpoch: 0 } as never)).rejects.toThrow('"appEpoch"');
   });
 

@@ -14,12 +14,20 @@ function warnings(): () => string[] {
   return () => spy.mock.calls.map(([message]) => String(message));
 }
 
-it('honours the names on the wire, takes its own results back, and warns once of a harmless option', async () => {
+it('honours the names on the wire, takes its own results back, and takes an empty field for absent', async () => {
   const socket = (await startAgent()).directory.dstackSock;
   const [client, v1] = [new DstackClient(socket), new DstackClientV1(socket)];
   const said = warnings();
   const not_after = Math.floor(Date.now() / 1000) + 3600;
-  const options = { alt_names: ['a.example'], usage_ra_tls: true, not_after, colour: 'secret' } as never;
+  const options = {
+    alt_names: ['a.example'],
+    usage_ra_tls: true,
+    not_after,
+    colour: null,
+    a: '',
+    b: [],
+    c: {},
+  } as never;
   for (const { certificate_chain } of [
     await client.getTlsKey(options),
     await client.getTlsKey(options),
@@ -41,14 +49,15 @@ it('honours the names on the wire, takes its own results back, and warns once of
     for (const later of [{ ...key, app_epoch: 1 }, Object.create({ app_epoch: 1 })])
       await expect(getKey(later)).rejects.toThrow('app_epoch 1 is not available');
   }
-  expect(said()).toEqual(
-    ['getTlsKey', 'issueCert'].map((call) => expect.stringContaining(`${call} ignores the option "colour"`)),
-  );
-  expect(said().join()).not.toContain('secret');
+  expect(said()).toEqual([]);
 });
 
 it.each<[string, (client: DstackClient, v1: DstackClientV1) => unknown]>([
   ['"epoch"', (_, v1) => v1.getKey('db', 'ed25519', { epoch: 0 } as never)],
+  ['"user"', (client) => client.getKey('db', '', undefined, { user: 'bob' } as never)],
+  ['"user"', (_, v1) => v1.getKey('db', 'ed25519', { rootEpoch: 0, appEpoch: 0, user: 0 } as never)],
+  ['"usageServer"', (client) => client.getTlsKey({ usageServer: false } as never)],
+  ['appEpoch must be', (client) => client.getKey('db', '', undefined, { app_epoch: Number.NaN })],
   ['"appEpohc"', (_, v1) => v1.getKey('db', 'ed25519', { rootEpoch: 0, appEpohc: 0 } as never)],
   ['{ rootEpoch, appEpoch }', (_, v1) => v1.getKey('db', 'ed25519', 0 as never)],
   ['rootEpoch must be', (client) => client.getKey('db', '', undefined, { rootEpoch: Number.NaN })],
@@ -59,16 +68,16 @@ it.each<[string, (client: DstackClient, v1: DstackClientV1) => unknown]>([
   ['"a"', (client) => client.getKey('db', '', undefined, { rootEpoch: 0, a: [{ b: { app_epoch: 0 } }] } as never)],
   ['"options"', (client) => client.getTlsKey({ options: { rootEpoch: 0 } } as never)],
   ['contradict', (client) => client.getKey('db', '', undefined, { rootEpoch: 0, root_epoch: 1 })],
-  ['contradict', (_, v1) => v1.getKey('db', 'ed25519', { rootEpoch: 0, app_epoch: 0, 'App-Epoch': 1 } as never)],
+  ['"App-Epoch"', (_, v1) => v1.getKey('db', 'ed25519', { rootEpoch: 0, app_epoch: 0, 'App-Epoch': 1 } as never)],
   ['contradict', (_, v1) => v1.getKey('db', 'ed25519', { rootEpoch: null, root_epoch: 1 } as never)],
   ['"rootEpoch"', () => new DstackClient('/nowhere', { rootEpoch: 0 } as never)],
   ['"keys"', () => new DstackClientV1('/nowhere', { keys: { app_epoch: 0 } } as never)],
-  ['"appEpoch"', () => Reflect.construct(DstackClientV1, ['/nowhere', {}, { appEpoch: 0 }])],
-  ['"rootEpoch"', (client) => Reflect.apply(client.sign, client, ['ed25519', 'a', { rootEpoch: 0 }])],
-  ['takes no epochs', (client) => Reflect.apply(client.sign, client, ['ed25519', 'a', new DerivedKey([1], [])])],
-  ['"challenge"', (client) => Reflect.apply(client.getQuote, client, ['a', { challenge: 'ab' }])],
-  ['"gpuChallenge"', (client) => Reflect.apply(client.attest, client, ['a', { gpuChallenge: 'ab' }])],
-  ['"ttl"', (client) => Reflect.apply(client.getToken, client, ['vault', { ttl: 60 }])],
+  ['too many arguments', () => Reflect.construct(DstackClientV1, ['/nowhere', {}, { appEpoch: 0 }])],
+  ['too many arguments', (client) => Reflect.apply(client.sign, client, ['ed25519', 'a', { rootEpoch: 0 }])],
+  ['too many arguments', (client) => Reflect.apply(client.sign, client, ['ed25519', 'a', new DerivedKey([1], [])])],
+  ['too many arguments', (client) => Reflect.apply(client.getQuote, client, ['a', { challenge: 'ab' }])],
+  ['too many arguments', (client) => Reflect.apply(client.attest, client, ['a', { gpuChallenge: 'ab' }])],
+  ['too many arguments', (client) => Reflect.apply(client.getToken, client, ['vault', { ttl: 60 }])],
   ['so name it', (_, v1) => v1.getKey('db', 'ed25519', { key: new Uint8Array(32) } as never)],
   ['takes epochs as', (_, v1) => v1.getKey('db', 'ed25519', null as never)],
   ['await it', (client) => client.getKey('db', '', undefined, Promise.resolve({}) as never)],
@@ -85,13 +94,14 @@ it.each<[string, (client: DstackClient, v1: DstackClientV1) => unknown]>([
   ['as in new DstackClient(endpoint', () => new DstackClient({ endpoint: 'a' } as never)],
 ])('refuses what would give a wrong result: %s', async (named, call) => {
   const socket = agentDirectory().dstackSock;
+  const said = warnings();
   await expect((async () => call(new DstackClient(socket), new DstackClientV1(socket)))()).rejects.toThrow(named);
+  expect(said()).toEqual([]);
 });
 
 it('refuses an option of another type', async () => {
   const socket = (await startAgent()).directory.dstackSock;
   const [client, v1] = [new DstackClient(socket), new DstackClientV1(socket)];
-  warnings();
   const later = Math.floor(Date.now() / 1000) + 3600;
   const certificate = {
     subject: 'a',
@@ -186,17 +196,17 @@ const CALLS: Readonly<Record<string, readonly unknown[]>> = {
 };
 
 it.each(Object.entries({ DstackClient, DstackClientV1, DstackKms }))(
-  'lets no unknown option of %s vanish',
+  'refuses every unknown option of %s',
   async (_, Client) => {
     const server = await startFakeServer();
     onTestFinished(server.close);
     const attest = (): Promise<never> => Promise.reject(new Error('no evidence'));
     const kms = { urls: [server.url.replace('http', 'https')], root: '00', attest, sources: NO_SOURCES };
     const client: object = Reflect.construct(Client, [Client === DstackKms ? kms : server.url]);
-    const said = warnings();
     for (const method of Object.getOwnPropertyNames(Client.prototype).filter((name) => name !== 'constructor')) {
       const name = `${Client.name}.${method}`;
       const all = CALLS[name] ?? expect.fail(`${name} is not in the table`);
+      if (all.length === 0) continue;
       const hasOptions = JSON.stringify(all.at(-1)) === '{}';
       for (const before of hasOptions ? [all, all.slice(0, -1)] : [all]) {
         const option = `${name.replace('Epochs', '')}.${before.length}`;
@@ -204,7 +214,7 @@ it.each(Object.entries({ DstackClient, DstackClientV1, DstackKms }))(
           () => '',
           String,
         );
-        expect(`${failure} ${said().at(-1)}`, option).toMatch(new RegExp(`"${option}"|got too many arguments`));
+        expect(failure, option).toMatch(new RegExp(`"${option}"|got too many arguments`));
       }
     }
   },

@@ -1,7 +1,9 @@
 import { describe, expect, it, onTestFinished } from 'vitest';
 import { DstackClient, DstackClientV1 } from '../../sdk/typescript/src/index.js';
+import { listenUnix } from '../../src/http/listen/unix.js';
 import { PLATFORMS, startMachine } from '../support/cli/machines.js';
 import { FOUR_ERRORS } from '../support/four-errors.js';
+import { handlerOf } from '../support/http/fixture.js';
 import { startFakeServer } from '../support/http-fake.js';
 import { IdentityFleet } from '../support/identity-fleet.js';
 import { agentDirectory } from '../support/running-agent.js';
@@ -31,7 +33,7 @@ describe.each(SDKS)('the SDK for %s', { timeout: 180_000 }, (sdk) => {
   });
 
   it.for(sampleOf(`platforms for ${sdk}`, PLATFORMS, 2))(
-    'takes the answers of an agent on %s, and warns once of an empty quote',
+    'takes the answers of an agent on %s, and gives a quote only on TDX',
     async (platform, context) => {
       const socket = (await startMachine(platform)).agent.directory.dstackSock;
       const calls = [
@@ -46,8 +48,8 @@ describe.each(SDKS)('the SDK for %s', { timeout: 180_000 }, (sdk) => {
         ...['answerChallenge', 'v1.answerChallenge'].map((call) => [call, 'ab']),
       ].map(([call = '', ...given]) => ({ socket, call, arguments: given }));
       const { outcomes, stderr } = await callSdk(context, sdk, calls);
-      expect(outcomes).toMatchObject(calls.map(() => ({ code: 'OK' })));
-      expect(stderr.split('Use attest').length - 1).toBe(platform.includes('tdx') ? 0 : 1);
+      const ofQuote = platform.includes('tdx') ? 'OK' : 'UNSUPPORTED_PLATFORM';
+      expect(outcomes).toMatchObject(calls.map(({ call }) => ({ code: call === 'getQuote' ? ofQuote : 'OK' })));
       expect(stderr).not.toContain('recording');
     },
   );
@@ -71,13 +73,40 @@ describe.each(SDKS)('the SDK for %s', { timeout: 180_000 }, (sdk) => {
         { socket, call: 'getKey', arguments: [name, ...epochs] },
         { socket, call: 'v1.getKey', arguments: [name, 'ed25519', ...epochs] },
       ]);
-    const refused = [`alice/${word}`, `${word}.alice`, `alice_${word}_1`].flatMap(callsWith);
-    const served = [`${word}such`, `é${word}`, `${word}@example.com`, `alice@${word}.example`].flatMap(callsWith);
+    const refused = [`alice/${word}`, `${word}:alice`, `alice/${word}/1`].flatMap(callsWith);
+    const served = [word, 'null', 'nan']
+      .flatMap((name) => [
+        `user/${name}.li@example.com`,
+        `user/li@${name}.example`,
+        `tenant/${name}-fung`,
+        `Li ${name}`,
+      ])
+      .flatMap(callsWith);
     const { outcomes } = await callSdk(context, sdk, [...refused, ...served]);
     expect(outcomes).toMatchObject([
       ...refused.map(() => ({ text: expect.stringMatching(`^(?!.*alice).*the part "${word}"`) })),
       ...served.map(() => ({ code: 'OK' })),
     ]);
+  });
+
+  it("reads the agent's refusal of a request that is too large, and goes on", async (context) => {
+    const socket = (await startMachine('tdx')).agent.directory.dstackSock;
+    const sign = (data: string) => ({ socket, call: 'sign', arguments: ['ed25519', data] });
+    const { outcomes } = await callSdk(context, sdk, [sign('a'), sign('a'.repeat(6 * 1024 * 1024)), sign('a')]);
+    const refusal = { code: 'INVALID_ARGUMENT', text: expect.stringContaining('payload too large') };
+    expect(outcomes).toMatchObject([{ code: 'OK' }, refusal, { code: 'OK' }]);
+  });
+
+  it("reads the agent's refusal for too many requests", async (context) => {
+    const path = agentDirectory().dstackSock;
+    const handler = handlerOf({ limits: { body: 128 * 1024, bufferedBodies: 256 * 1024 } });
+    const listener = await listenUnix({ path }, { handler, peerCredentials: null });
+    onTestFinished(() => listener.stop(0));
+    // One peer has a quarter of those bytes.
+    expect(await getKeyThrough(context, sdk, path, 'a'.repeat(100 * 1024))).toMatchObject({
+      code: 'RESOURCE_EXHAUSTED',
+      text: expect.stringContaining('too many requests in progress'),
+    });
   });
 
   it('takes no other service for a reachable agent', async (context) => {

@@ -8,6 +8,7 @@ import { setTimeout as delay } from 'node:timers/promises';
 import { promisify } from 'node:util';
 import { describe, expect, it, onTestFinished, type TestContext } from 'vitest';
 import { requireProgram } from '../support/require-program.js';
+import { ENDPOINT_SDKS, newSiteChallenge, startEndpoint } from '../support/sdk/endpoints.js';
 import { newSvid, PAYMENTS, scratchFolder, spiffeIdOf, SvidAgent } from '../support/sdk/svid-agent.js';
 import { callSdk, SDKS } from '../support/sdk/three-sdks.js';
 
@@ -57,6 +58,19 @@ describe.each(SDKS)('the SDK for %s', { timeout: 180_000 }, (sdk) => {
     expect((await ended).outcomes).toMatchObject(calls.map(() => ({ code: 'OK', text: KEY })));
   });
 
+  it('waits through an agent that breaks one connection after another while it is killed', async (context) => {
+    const { wrapper, ofVolume } = container(context);
+    let breaks = 0;
+    listenAt(ofVolume, (request, response) => (++breaks <= 8 ? request.socket.destroy() : giveKey(request, response)));
+    expect((await callSdk(context, sdk, [GET_KEY], wrapper)).outcomes).toMatchObject([{ code: 'OK', text: KEY }]);
+  });
+
+  it("lets no stranger's challenge wait long for an agent that is away", async (context) => {
+    const call = { socket: '', call: 'answerChallenge', arguments: ['ab'], timeoutMs: FOR_EVER };
+    const { outcomes } = await callSdk(context, sdk, [call], container(context).wrapper);
+    expect(outcomes).toMatchObject([{ code: 'UNREACHABLE' }]);
+  });
+
   it('gives up after its timeout, with advice for a volume', async (context) => {
     const { wrapper, ofVolume } = container(context);
     writeFileSync(`${ofVolume}.stale`, '');
@@ -76,6 +90,25 @@ describe.each(SDKS)('the SDK for %s', { timeout: 180_000 }, (sdk) => {
     expect(outcomes).toMatchObject(calls.map(() => ({ code: 'UNREACHABLE', text })));
   });
 });
+
+it.for(ENDPOINT_SDKS)(
+  "the attestation endpoint for %s answers 503 soon while the volume's agent is away",
+  { timeout: 180_000 },
+  async (sdk, context) => {
+    // The test must reach the server's port.
+    const wrapper = container(context).wrapper.with(1, '-rm');
+    const { ask } = await startEndpoint(context, sdk, '/run/dstack/dstack.sock', { wrapper });
+    const queries = [
+      '',
+      '?challenge=ab',
+      `?challenge=${newSiteChallenge()}`,
+      `?gpus=true&challenge=${'ab'.repeat(32)}`,
+    ];
+    // The clients' own timeout is 30 seconds.
+    const replies = await Promise.all(queries.map((query) => ask(query, { signal: AbortSignal.timeout(20_000) })));
+    expect(replies).toMatchObject(queries.map(() => ({ status: 503, json: { code: 'UNREACHABLE' } })));
+  },
+);
 
 describe('mutualTls', () => {
   function identity([program = '', ...words]: readonly string[], timeoutMs: number) {

@@ -27,7 +27,7 @@ def agent_address(endpoint: str | None) -> str:
     """An http(s) URL or the path of a unix socket: the one given, else that of the environment, else the usual one."""
     given = endpoint or os.environ.get("DSTACK_SIMULATOR_ENDPOINT")
     if not given:
-        return next(filter(os.path.exists, SOCKETS), None) or next(filter(_is_in_volume, SOCKETS), SOCKETS[0])
+        return next(filter(os.path.exists, SOCKETS), None) or next(filter(is_in_volume, SOCKETS), SOCKETS[0])
     return given.removeprefix("unix:")
 
 
@@ -35,7 +35,7 @@ def is_url(address: str) -> bool:
     return address.startswith(("http://", "https://"))
 
 
-def _is_in_volume(path: str) -> bool:
+def is_in_volume(path: str) -> bool:
     folder = os.path.dirname(path)
     return folder in _VOLUMES and os.path.exists(folder)
 
@@ -43,7 +43,7 @@ def _is_in_volume(path: str) -> bool:
 def is_awaited(address: str, cause: BaseException | None) -> bool:
     """Whether a connection failed because an agent has yet to listen in its volume. Nothing was sent then."""
     is_gone = isinstance(cause, (FileNotFoundError, ConnectionRefusedError))
-    return is_gone and _is_in_volume(address) and not os.path.isdir(address)
+    return is_gone and is_in_volume(address) and not os.path.isdir(address)
 
 
 def _explain_folder(path: str) -> str:

@@ -4,23 +4,23 @@ import asyncio
 import io
 import re
 import socket
-import time
 from contextlib import closing, suppress
 from http import HTTPStatus
 from http.client import HTTPConnection, HTTPException, HTTPResponse, IncompleteRead, LineTooLong
 from types import SimpleNamespace
 from typing import Any, cast
 from urllib.parse import urlsplit
+from weakref import WeakKeyDictionary
 
 from ._address import agent_address, explain_failure, is_url
+from ._attempts import Attempts
+from ._call_queue import CallQueue, Turn
 from ._connection import (
     CHUNK,
     MAX_ANSWER,
-    PAUSE,
     AgentConnection,
     Connection,
     check_size,
-    may_wait,
     timed_out,
     write_request,
 )
@@ -36,6 +36,9 @@ MAX_HEADERS = 100
 #: Seconds between attempts to connect while the queue of the agent's socket is full.
 QUEUE_PAUSE = 0.02
 
+#: Each event loop has its own queues. Otherwise a blocking call in a loop would wait for the tasks that it stops.
+_queues: WeakKeyDictionary[asyncio.AbstractEventLoop, dict[tuple[str | None, str], CallQueue]] = WeakKeyDictionary()
+
 
 class AsyncAgentConnection(Connection):
     async def run[T](self, call: Call[T]) -> T:
@@ -44,7 +47,7 @@ class AsyncAgentConnection(Connection):
                 request = next(call)
                 while True:
                     try:
-                        reply = await _post_when_there(self._endpoint, request, self._timeout_of(request))
+                        reply = await _post_in_turn(self._endpoint, request, self._timeout_of(request))
                     except DstackError as error:
                         request = call.throw(error)
                     else:
@@ -61,16 +64,39 @@ class AsyncAgentConnection(Connection):
         return await asyncio.shield(self.run(call))
 
 
-async def _post_when_there(endpoint: str | None, request: Request, timeout: float) -> Reply:
-    until = time.monotonic() + timeout
+async def _post_in_turn(endpoint: str | None, request: Request, timeout: float) -> Reply:
+    if request.is_strangers:
+        return await _post_when_there(endpoint, request, timeout, timeout)
+    queues, name = _queues.setdefault(asyncio.get_running_loop(), {}), (endpoint, request.path)
+    queue = queues.get(name) or queues.setdefault(name, CallQueue())
+    gate = asyncio.Event()
+
+    def wake() -> None:
+        # The loop may be closed by now.
+        with suppress(RuntimeError):
+            gate.set()
+
+    with Turn(queue, timeout, wake) as turn:
+        while wait := turn.time_to_wait():
+            with suppress(TimeoutError):
+                async with asyncio.timeout(wait):
+                    await gate.wait()
+        return await _post_when_there(endpoint, request, timeout, turn.time_left())
+
+
+async def _post_when_there(endpoint: str | None, request: Request, timeout: float, left: float) -> Reply:
+    if not left:
+        raise timed_out(request, timeout)
+    attempts = Attempts(request, timeout, left)
     while True:
         address = agent_address(endpoint)
         try:
-            return await _post(address, request, timeout)
+            return await _post(address, attempts.request, attempts.left)
+        except TimeoutError:
+            raise timed_out(request, timeout) from None
         except DstackError as error:
-            if not may_wait(address, error, until):
-                raise
-        await asyncio.sleep(PAUSE)
+            pause = attempts.pause_after(address, error)
+        await asyncio.sleep(pause)
 
 
 async def _post(address: str, request: Request, timeout: float) -> Reply:
@@ -78,7 +104,7 @@ async def _post(address: str, request: Request, timeout: float) -> Reply:
         async with asyncio.timeout(timeout):
             return await (_ask_url if is_url(address) else _ask_socket)(address, request)
     except TimeoutError:
-        raise timed_out(request, timeout) from None
+        raise
     except (OSError, HTTPException, ValueError) as cause:
         raise DstackError("UNREACHABLE", explain_failure(address, cause)) from cause
 

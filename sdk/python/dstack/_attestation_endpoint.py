@@ -58,10 +58,12 @@ class AttestationEndpoint:
             await self._serve(scope, receive, send)
 
     def respond(self, query: str | bytes, address: str | None = "", method: str = "GET") -> EndpointResponse:
-        """The same for a server with a thread for each request. **It blocks**, so never call it in an event loop.
+        """The same for a server with a thread for each request. It blocks, so it refuses to run in an event loop.
 
         ``query`` is the text behind the ``?``, and ``address`` is the IP address of the connection's other end.
         """
+        if _is_in_event_loop():
+            raise RuntimeError("respond would block this event loop: route to the endpoint by ASGI, or use a thread")
         text = query.decode("latin-1") if isinstance(query, bytes) else query
         status, headers, body = self._reply(method, self._begin(method, text, address or ""))
         return EndpointResponse(status, headers, b"".join(body))
@@ -113,6 +115,14 @@ class AttestationEndpoint:
         if (kind or problem) not in self._warned and len(self._warned) < MAX_WARNINGS:
             self._warned.add(kind or problem)
             warn_once(f"the attestation endpoint: {problem}")
+
+
+def _is_in_event_loop() -> bool:
+    try:
+        asyncio.get_running_loop()
+    except RuntimeError:
+        return False
+    return True
 
 
 async def _comes_before_hang_up(answer: Future[Body], receive: Receive) -> bool:

@@ -35,7 +35,7 @@ def take_place() -> Callable[[], None]:
 def attest_challenge(given: bytes, path: str) -> Call[dict[str, str]]:
     sent, other = (hashlib.sha512(tag + given).hexdigest() for tag in (b"dstack-challenge:", b"app-data:"))
     # A socket with fewer rights needs the challenge, and upstream's agent reads only its hash.
-    answer = yield from ask(path, {"challenge": given.hex(), "report_data": sent})
+    answer = yield from ask(path, {"challenge": given.hex(), "report_data": sent}, is_strangers=True)
     # Verifiers accept either tag.
     evidence = answer.hex("attestation")
     if not (holds(evidence, sent) or holds(evidence, other)):

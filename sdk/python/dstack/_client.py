@@ -101,10 +101,10 @@ class DstackClient(BlockingClient):
     def get_quote(self, report_data: str | bytes) -> QuoteResponse:
         """A quote of Intel TDX over at most 64 bytes, padded with zeros.
 
-        On other platforms the quote is empty, and the call warns: use ``attest`` there.
+        Other platforms fail with ``UNSUPPORTED_PLATFORM``: use ``attest`` there.
 
         Pass no caller's bytes, which can get the caller a certificate of the application. Use
-        ``answer_challenge``. On SEV-SNP, our agent takes at most 32 bytes.
+        ``answer_challenge``.
         """
         return self._agent.run(calls.get_quote(report_data))
 

@@ -1,13 +1,17 @@
 """Carries out the calls of a blocking client: JSON over HTTP."""
 
+import os
 import socket
+import threading
 import time
-from contextlib import closing
+from contextlib import closing, suppress
 from http.client import HTTPConnection, HTTPException, HTTPSConnection
 from typing import cast
 from urllib.parse import urlsplit
 
-from ._address import agent_address, explain_failure, is_awaited, is_url
+from ._address import agent_address, explain_failure, is_url
+from ._attempts import Attempts
+from ._call_queue import CallQueue, Turn
 from ._error import DstackError
 from ._exchange import Call, Reply, Request
 from ._idle import keep, socket_file, take
@@ -17,8 +21,9 @@ TIMEOUT = 30.0
 #: Bytes. Info with a compose file of 50 MiB is the largest answer, and escapes can make that four times as long.
 MAX_ANSWER = (4 * 50 + 32) * 1024 * 1024
 CHUNK = 64 * 1024
-#: Seconds between attempts to reach an agent that does not listen yet.
-PAUSE = 0.1
+
+#: By the process, because a fork has none of its parent's other threads, then by the endpoint and the method.
+_queues: dict[tuple[int, str | None, str], CallQueue] = {}
 
 
 class Connection:
@@ -39,7 +44,7 @@ class AgentConnection(Connection):
                 request = next(call)
                 while True:
                     try:
-                        reply = _post_when_there(self._endpoint, request, self._timeout_of(request))
+                        reply = _post_in_turn(self._endpoint, request, self._timeout_of(request))
                     except DstackError as error:
                         request = call.throw(error)
                     else:
@@ -62,21 +67,33 @@ def timed_out(request: Request, timeout: float) -> DstackError:
     return DstackError("TIMEOUT", f"the guest agent did not answer {request.path} in {timeout:g} s")
 
 
-def _post_when_there(endpoint: str | None, request: Request, timeout: float) -> Reply:
-    """After a reboot Docker starts containers in any order, and the agent's container may restart at any time."""
-    until = time.monotonic() + timeout
+def _post_in_turn(endpoint: str | None, request: Request, timeout: float) -> Reply:
+    if request.is_strangers:
+        return _post_when_there(endpoint, request, timeout, timeout)
+    name = (os.getpid(), endpoint, request.path)
+    queue = _queues.get(name) or _queues.setdefault(name, CallQueue())
+    # It is made for each call, so that it is gevent's once that has patched the module.
+    gate = threading.Lock()
+    gate.acquire()
+    with Turn(queue, timeout, gate.release) as turn:
+        while wait := turn.time_to_wait():
+            gate.acquire(timeout=wait)
+        return _post_when_there(endpoint, request, timeout, turn.time_left())
+
+
+def _post_when_there(endpoint: str | None, request: Request, timeout: float, left: float) -> Reply:
+    if not left:
+        raise timed_out(request, timeout)
+    attempts = Attempts(request, timeout, left)
     while True:
         address = agent_address(endpoint)
         try:
-            return _post(address, request, timeout)
+            return _post(address, attempts.request, attempts.left)
+        except TimeoutError:
+            raise timed_out(request, timeout) from None
         except DstackError as error:
-            if not may_wait(address, error, until):
-                raise
-        time.sleep(PAUSE)
-
-
-def may_wait(address: str, error: DstackError, until: float) -> bool:
-    return is_awaited(address, error.__cause__) and time.monotonic() < until
+            pause = attempts.pause_after(address, error)
+        time.sleep(pause)
 
 
 def _post(address: str, request: Request, timeout: float) -> Reply:
@@ -87,7 +104,9 @@ def _post(address: str, request: Request, timeout: float) -> Reply:
         if (shared := take(file)) is not None:
             connection.sock = shared
             shared.settimeout(timeout)
-        write_request(connection, address, request)
+        # An agent may refuse a request, and close the connection, before it has read all of it.
+        with suppress(BrokenPipeError):
+            write_request(connection, address, request)
         response = connection.getresponse()
         body = bytearray()
         while True:
@@ -101,7 +120,7 @@ def _post(address: str, request: Request, timeout: float) -> Reply:
             if time.monotonic() > deadline:
                 raise TimeoutError
     except TimeoutError:
-        raise timed_out(request, timeout) from None
+        raise
     except (OSError, HTTPException) as cause:
         raise DstackError("UNREACHABLE", explain_failure(address, cause)) from cause
     finally:

@@ -93,7 +93,7 @@ class EndpointEvidence:
         # On SEV-SNP our agent must hash the statement itself, and upstream's agent reads only the hash.
         message = {"site_statement": statement.content.hex(), "report_data": statement.report_data}
         try:
-            answer = self._agent.run(ask(self._path, message))
+            answer = self._agent.run(ask(self._path, message, is_strangers=True))
         except DstackError as error:
             if error.code != "INVALID_ARGUMENT":
                 raise
@@ -105,11 +105,15 @@ class EndpointEvidence:
         return _opening(evidence)
 
     def _answer_with_recent(self) -> Future[Body]:
+        seen = self._recent
+        wanted: tuple[float, Future[Body]] = seen if seen and _is_usable(*seen) else (time.monotonic(), Future())
+        # Nothing may wait under this lock. Under gevent it may be older than the patch, and block the only thread.
         with self._lock:
-            if self._recent is None or not _is_usable(*self._recent):
-                self._recent = (time.monotonic(), Future())
-                _in_thread(self._recent[1], self._attest_secret)
-            begun_at, shared = self._recent
+            if self._recent is None or self._recent is seen:
+                self._recent = wanted
+            begun_at, shared = recent = self._recent
+        if recent is wanted and wanted is not seen:
+            _in_thread(shared, self._attest_secret)
         caller: Future[Body] = Future()
 
         def pass_on(_: object) -> None:
@@ -129,7 +133,7 @@ class EndpointEvidence:
     def _attest_gpus(self, challenge: bytes) -> Body:
         message = {"gpu_challenge": challenge.hex(), "include_boottime_gpu_evidence": True}
         try:
-            answer = self._agent.run(ask("/v1/Attest", message))
+            answer = self._agent.run(ask("/v1/Attest", message, is_strangers=True))
         except DstackError as error:
             if error.code in WITHOUT_GPUS:
                 raise DstackError(*NO_GPUS) from error

@@ -18,8 +18,10 @@ class Request(NamedTuple):
     body: bytes
     #: Seconds. None stands for the timeout of the client.
     timeout: float | None
-    #: Without it, the request has a new connection to itself.
+    #: Without it, the request has a new connection to itself, and is sent only once.
     may_reuse: bool = False
+    #: A stranger has caused it. Few of those are in progress, so they wait in no queue.
+    is_strangers: bool = False
 
 
 class Reply:
@@ -33,18 +35,13 @@ class Reply:
 type Call[T] = Generator[Request, Reply, T]
 
 
-def ask(path: str, message: Mapping[str, Any], timeout: float | None = None) -> Call[Answer]:
+def ask(
+    path: str, message: Mapping[str, Any], timeout: float | None = None, *, is_strangers: bool = False
+) -> Call[Answer]:
     """One method, such as ``/GetKey``. Fields that are ``None`` are not sent."""
     body = json.dumps({name: value for name, value in message.items() if value is not None})
     # An event is never repeated, since it may have been measured. So it risks no connection that the agent is closing.
-    is_repeatable = path != "/EmitEvent"
-    request = Request(path, body.encode(), timeout, may_reuse=is_repeatable)
-    try:
-        reply = yield request
-    except DstackError as error:
-        if not (is_repeatable and _broke_off(error)):
-            raise
-        reply = yield request._replace(may_reuse=False)
+    reply = yield Request(path, body.encode(), timeout, may_reuse=path != "/EmitEvent", is_strangers=is_strangers)
     try:
         fields = json.loads(reply.body) if reply.body else None
     except ValueError:
@@ -68,8 +65,3 @@ def _explain_404(path: str, timeout: float | None) -> Call[str]:
         if not path.startswith("/v1/") or (yield Request("/Version", b"{}", timeout)).status == 404:
             return f"this address is not the guest agent's socket: it has no {path}. {USE_SOCKET}"
     return f"the guest agent is too old for this call: it has no {path}"
-
-
-def _broke_off(error: DstackError) -> bool:
-    """Whether the agent has closed an idle connection or was restarted. A new connection then reaches it at once."""
-    return isinstance(error.__cause__, (ConnectionResetError, BrokenPipeError))

@@ -59,7 +59,7 @@ class QuoteResponse:
             # An empty log would give zeros, which look like measurements.
             if entries:
                 return {index: register.hex() for index, register in registers.items()}
-        return Answer("/GetQuote", {}).invalid("event_log", "a list of events: without Intel TDX, use attest")
+        return Answer("/GetQuote", {}).invalid("event_log", "a list of events")
 
 
 def read_event(entry: Answer) -> EventLogEntry:

@@ -9,8 +9,8 @@ CURRENT: Any = ...
 #: A name that was left out has this value. The signatures say ``str``, so that a type checker refuses None.
 UNNAMED: Any = None
 
-#: An f-string and JSON make these texts of a missing value. A word beside @ is part of an email address.
-_FORMATTED = re.compile(r"(?<![^\W_])(?<!@)(None|null|nan|NaN)(?![^\W_]|@)| at 0x(?=[0-9a-fA-F]+>)|<built-in ")
+#: An f-string and JSON make these texts of a missing value. Real names have them too, so only a whole part counts.
+_FORMATTED = re.compile(r"(?<![^/:])(None|null|nan|NaN)(?![^/:])| at 0x(?=[0-9a-fA-F]+>)|<built-in ")
 
 
 def check_key_name(parameter: str, name: object) -> None:

@@ -3,6 +3,7 @@
 import re
 
 from ._answer import Answer
+from ._error import DstackError
 from ._keys import TlsKey, Token
 from ._messages import GpuEvidence, QuoteResponse, SignResponse, VersionResponse
 from ._warnings import warn_once
@@ -64,15 +65,12 @@ def _padded(report_data: str) -> str:
 
 def read_quote(answer: Answer, report_data: str) -> QuoteResponse:
     quote, told = answer.hex("quote"), answer.text("report_data", "")
+    if not quote:
+        raise DstackError("UNSUPPORTED_PLATFORM", "this machine has no Intel TDX, and so no quote: use attest")
     if told.lower() not in ("", _padded(report_data)):
         answer.invalid("report_data", "the data that were sent")
-    if not quote and not answer.optional_text("attestation"):
-        answer.invalid("quote", "filled in: without Intel TDX, use attest")
-    read_evidence(answer, "quote" if quote else "attestation", report_data)
-    result = QuoteResponse(quote, answer.text("event_log"), told, answer.text("vm_config", ""))
-    if not quote:
-        warn_once("get_quote gives an empty quote, because this machine has no Intel TDX. Use attest")
-    return result
+    read_evidence(answer, "quote", report_data)
+    return QuoteResponse(quote, answer.text("event_log"), told, answer.text("vm_config", ""))
 
 
 def read_gpu_evidence(bundle: Answer, nonce: str = "") -> GpuEvidence:

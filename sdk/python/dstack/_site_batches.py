@@ -8,10 +8,12 @@ from contextlib import suppress
 from ._site_places import Places
 
 _places = Places()
+#: Nothing may wait under it, not even for a thread to start. Under gevent it may be older than the patch, and block the
+#: only thread.
 _lock = threading.Lock()
 #: All endpoints of a process take turns, so that the application's own call waits for one shared quote at most. The
 #: first one here has the turn, and a thread runs while there is one.
-_turns: list[Callable[[], None]] = []
+_turns: list[Callable[[Exception | None], None]] = []
 
 
 class SiteBatches[T]:
@@ -26,39 +28,42 @@ class SiteBatches[T]:
         give_back = _places.take(address)
         caller.add_done_callback(give_back)
         caller.add_done_callback(self._leave)
-        try:
-            with _lock:
-                if self._waiting is None:
-                    if not _turns:
-                        threading.Thread(target=_take_turns, name="dstack-site", daemon=True).start()
-                    _turns.append(self._answer_waiting)
-                    self._waiting = {}
-                self._waiting[caller] = challenge
-        except RuntimeError as no_thread:
-            fail(caller, no_thread)
+        with _lock:
+            needs_thread = not _turns
+            if self._waiting is None:
+                _turns.append(self._answer_waiting)
+                self._waiting = {}
+            self._waiting[caller] = challenge
+        if needs_thread:
+            try:
+                threading.Thread(target=_take_turns, name="dstack-site", daemon=True).start()
+            except RuntimeError as no_thread:
+                _take_turns(no_thread)
         return caller
 
     def _leave(self, caller: Future[T]) -> None:
         with _lock:
             (self._waiting or {}).pop(caller, None)
 
-    def _answer_waiting(self) -> None:
+    def _answer_waiting(self, failure: Exception | None) -> None:
         with _lock:
             callers, self._waiting = self._waiting, None
-        if not callers:
-            return
-        try:
-            self._answer(callers)
-        except Exception as error:  # noqa: BLE001
+        if callers and failure is None:
+            try:
+                self._answer(callers)
+            except Exception as error:  # noqa: BLE001
+                failure = error
+        if callers and failure is not None:
             for caller in callers:
-                fail(caller, error)
+                fail(caller, failure)
 
 
-def _take_turns() -> None:
+def _take_turns(failure: Exception | None = None) -> None:
+    """With ``failure``, all who wait get that."""
     with _lock:
         turn = _turns[0]
     while True:
-        turn()
+        turn(failure)
         with _lock:
             del _turns[0]
             if not _turns:

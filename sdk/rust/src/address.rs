@@ -72,6 +72,10 @@ impl Address {
         matches!(self, Self::Unix(path) if is_in_volume(path) && how_gone(path, cause).is_some())
     }
 
+    pub(crate) fn is_in_volume(&self) -> bool {
+        matches!(self, Self::Unix(path) if is_in_volume(path))
+    }
+
     /// Says what to do about a failed connection.
     pub(crate) fn explain(&self, cause: &io::Error) -> String {
         let path = match self {

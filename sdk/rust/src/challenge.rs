@@ -79,7 +79,7 @@ pub(crate) fn attest_challenge(bytes: &[u8], agent: &Connection, path: &'static 
     let (sent, other) = (hash("dstack-challenge:"), hash("app-data:"));
     // A socket with fewer rights needs the challenge, and upstream's agent reads only its hash.
     let fields = [("challenge", hex::encode(bytes).into()), ("report_data", hex::encode(&sent[..]).into())];
-    let answer = agent.call(path, &fields)?;
+    let answer = agent.call_for_stranger(path, &fields)?;
     let attestation = answer.bytes("attestation")?;
     // Verifiers accept either tag.
     let is_fresh = results::holds(&attestation, &sent) || results::holds(&attestation, &other);

@@ -99,11 +99,11 @@ impl DstackClient {
         challenge.into().answer(&self.agent, "/Attest")
     }
 
-    /// A quote of Intel TDX over at most 64 bytes, padded with zeros. On other platforms the quote is empty, and the
-    /// call warns on standard error: use [`attest`](Self::attest) there.
+    /// A quote of Intel TDX over at most 64 bytes, padded with zeros. Other platforms fail with
+    /// `UNSUPPORTED_PLATFORM`: use [`attest`](Self::attest) there.
     ///
     /// Pass no caller's bytes, which can get the caller a certificate of the application. Use
-    /// [`answer_challenge`](Self::answer_challenge). On SEV-SNP, our agent takes at most 32 bytes.
+    /// [`answer_challenge`](Self::answer_challenge).
     pub fn get_quote(&self, report_data: &[u8]) -> Result<Quote, Error> {
         let answer = self.agent.call("/GetQuote", &[("report_data", hex::encode(report_data).into())])?;
         results::quote(&answer, report_data)

@@ -2,6 +2,7 @@
 
 use crate::address::{Address, USE_SOCKET};
 use crate::answer::Answer;
+use crate::call_queue::Turn;
 use crate::{Error, idle};
 use serde_json::Value;
 use std::collections::BTreeMap;
@@ -14,6 +15,10 @@ use std::time::{Duration, Instant};
 const TIMEOUT: Duration = Duration::from_secs(30);
 /// Between attempts to reach an agent that does not listen yet.
 const PAUSE: Duration = Duration::from_millis(100);
+/// A stranger's request waits only so long for an agent that is away.
+const STRANGERS_WAIT: Duration = Duration::from_secs(1);
+/// Outside a volume, broken connections after which a request is sent again.
+const MAX_REPEATS: u32 = 3;
 /// Bytes. Info with a compose file of 50 MiB is the largest answer, and escapes can make that four times as long.
 const MAX_ANSWER: usize = (4 * 50 + 32) * 1024 * 1024;
 /// Bytes of one read, and of the start of an answer in which its headers are looked for.
@@ -33,15 +38,28 @@ impl Connection {
 
     /// One call, such as `/GetKey`.
     pub(crate) fn call(&self, path: &'static str, fields: &[(&str, Value)]) -> Result<Answer, Error> {
-        let fields: BTreeMap<_, _> = fields.iter().map(|(name, value)| (name, value)).collect();
-        let message = serde_json::to_string(&fields).expect("names are texts, so JSON can have them");
+        let turn = Turn::take(self.endpoint.as_deref(), path, self.timeout);
+        let mut turn = turn.filter(|turn| !turn.time_left.is_zero()).ok_or_else(|| timed_out(path, self.timeout))?;
         let address = Address::find(self.endpoint.as_deref())?;
-        let (status, body) = exchange(&address, path, &message, self.timeout)?;
+        let times = Times { timeout: self.timeout, first: turn.time_left, wait: turn.time_left };
+        let response = exchange(&address, path, &message_of(fields), times)?;
+        turn.is_answered = true;
+        self.read(&address, path, response)
+    }
+
+    /// A call that a stranger has caused. Few of those are in progress, so they wait in no queue.
+    pub(crate) fn call_for_stranger(&self, path: &'static str, fields: &[(&str, Value)]) -> Result<Answer, Error> {
+        let address = Address::find(self.endpoint.as_deref())?;
+        let times = Times { wait: self.timeout.min(STRANGERS_WAIT), ..Times::of(self.timeout) };
+        self.read(&address, path, exchange(&address, path, &message_of(fields), times)?)
+    }
+
+    fn read(&self, address: &Address, path: &'static str, (status, body): (u16, String)) -> Result<Answer, Error> {
         let body = if body.is_empty() { Some(Value::Null) } else { serde_json::from_str(&body).ok() };
         match body {
             Some(body) if status == 200 => Ok(Answer::new(path, body)),
             Some(body) => Err(refusal(path, status, &Answer::new(path, body))),
-            None if status == 404 => Err(Error::new("REFUSED", explain_404(&address, path, self.timeout))),
+            None if status == 404 => Err(Error::new("REFUSED", explain_404(address, path, self.timeout))),
             None if status < 500 => Err(invalid(
                 path,
                 &format!("status {status} and no JSON, so this may be another service. {USE_SOCKET}"),
@@ -53,7 +71,7 @@ impl Connection {
 
 /// On its socket, no agent answers 404 for a path without a version.
 fn explain_404(address: &Address, path: &str, timeout: Duration) -> String {
-    if !path.starts_with("/v1/") || matches!(exchange(address, "/Version", "{}", timeout), Ok((404, _))) {
+    if !path.starts_with("/v1/") || matches!(exchange(address, "/Version", "{}", Times::of(timeout)), Ok((404, _))) {
         return format!("this address is not the guest agent's socket: it has no {path}. {USE_SOCKET}");
     }
     format!("the guest agent is too old for this call: it has no {path}")
@@ -70,21 +88,64 @@ fn invalid(path: &str, what: &str) -> Error {
     Error::new("INVALID_ANSWER", format!("the guest agent answered {path} with {what}"))
 }
 
-fn exchange(address: &Address, path: &str, body: &str, timeout: Duration) -> Result<(u16, String), Error> {
-    // An event is never repeated, since it may have been measured. So it risks no connection that the agent is closing.
-    let is_repeatable = path != "/EmitEvent";
-    let mut answer = post(address, path, body, timeout, is_repeatable);
-    if is_repeatable && answer.as_ref().is_err_and(broke_off) {
-        answer = post(address, path, body, timeout, false);
+fn timed_out(path: &str, timeout: Duration) -> Error {
+    Error::new("TIMEOUT", format!("the guest agent did not answer {path} in {timeout:?}"))
+}
+
+fn message_of(fields: &[(&str, Value)]) -> String {
+    let fields: BTreeMap<_, _> = fields.iter().map(|(name, value)| (name, value)).collect();
+    serde_json::to_string(&fields).expect("names are texts, so JSON can have them")
+}
+
+#[derive(Clone, Copy)]
+struct Times {
+    /// For each attempt but the first.
+    timeout: Duration,
+    first: Duration,
+    /// For an agent that is away.
+    wait: Duration,
+}
+
+impl Times {
+    fn of(timeout: Duration) -> Self {
+        Self { timeout, first: timeout, wait: timeout }
     }
-    let answer = answer.map_err(|cause| match cause.kind() {
-        io::ErrorKind::TimedOut | io::ErrorKind::WouldBlock => {
-            Error::new("TIMEOUT", format!("the guest agent did not answer {path} in {timeout:?}"))
-        }
+}
+
+fn exchange(address: &Address, path: &str, body: &str, times: Times) -> Result<(u16, String), Error> {
+    let answer = post_when_there(address, path, body, times).map_err(|cause| match cause.kind() {
+        io::ErrorKind::TimedOut | io::ErrorKind::WouldBlock => timed_out(path, times.timeout),
         io::ErrorKind::InvalidData => invalid(path, &format!("more than {MAX_ANSWER} bytes")),
         _ => Error::new("UNREACHABLE", address.explain(&cause)),
     })?;
     split(&answer).ok_or_else(|| invalid(path, "something else than HTTP"))
+}
+
+/// After a reboot Docker starts containers in any order, and the agent's container may restart at any time.
+fn post_when_there(address: &Address, path: &str, body: &str, times: Times) -> io::Result<Vec<u8>> {
+    // An event is never repeated, since it may have been measured. So it risks no connection that the agent is closing.
+    let is_repeatable = path != "/EmitEvent";
+    let (begun_at, mut left, mut breaks) = (Instant::now(), times.first, 0);
+    loop {
+        let cause = match post(address, path, body, left, is_repeatable && breaks == 0) {
+            Ok(answer) => return Ok(answer),
+            Err(cause) => cause,
+        };
+        left = times.timeout;
+        let broke_off =
+            is_repeatable && matches!(cause.kind(), io::ErrorKind::ConnectionReset | io::ErrorKind::BrokenPipe);
+        breaks += u32::from(broke_off);
+        // The agent may only have closed an idle connection, and a new one then reaches it at once.
+        if broke_off && breaks == 1 {
+            continue;
+        }
+        let may_come_back =
+            if broke_off { breaks <= MAX_REPEATS || address.is_in_volume() } else { address.is_awaited(&cause) };
+        if !may_come_back || begun_at.elapsed() >= times.wait {
+            return Err(cause);
+        }
+        std::thread::sleep(PAUSE);
+    }
 }
 
 /// Speaks HTTP/1.0, in which no answer has chunks. Without `may_reuse`, the request has a new connection to itself.
@@ -100,20 +161,15 @@ fn post(address: &Address, path: &str, body: &str, timeout: Duration, may_reuse:
         "POST {prefix}{path} HTTP/1.0\r\nHost: {host}\r\nConnection: {connection}\r\n\
          Content-Type: application/json\r\nContent-Length: {length}\r\n\r\n{body}"
     );
+    let deadline = Instant::now() + timeout;
     let Some((file, mut stream)) = file.zip(shared) else {
-        let (mut stream, deadline) = open_when_there(address, timeout)?;
-        return talk(&mut *stream, request.as_bytes(), deadline);
+        return talk(&mut *open(address, timeout)?, request.as_bytes(), deadline);
     };
-    let answer = talk(&mut stream, request.as_bytes(), Instant::now() + timeout)?;
-    if kept_length(&answer) == Some(answer.len()) {
+    let answer = talk(&mut stream, request.as_bytes(), deadline)?;
+    if head_of(&answer).is_some_and(|head| head.keeps_alive && head.whole_length == answer.len()) {
         idle::keep(file, stream);
     }
     Ok(answer)
-}
-
-/// Whether the agent has closed an idle connection or was restarted. A new connection then reaches it at once.
-fn broke_off(cause: &io::Error) -> bool {
-    matches!(cause.kind(), io::ErrorKind::ConnectionReset | io::ErrorKind::BrokenPipe)
 }
 
 trait Stream: Read + Write {
@@ -131,19 +187,6 @@ impl Stream for TcpStream {
     fn set_timeout(&self, timeout: Duration) -> io::Result<()> {
         self.set_read_timeout(Some(timeout))?;
         self.set_write_timeout(Some(timeout))
-    }
-}
-
-/// After a reboot Docker starts containers in any order, and the agent's container may restart at any time.
-/// Gives the deadline of the call too, which begins after that wait.
-fn open_when_there(address: &Address, timeout: Duration) -> io::Result<(Box<dyn Stream>, Instant)> {
-    let until = Instant::now() + timeout;
-    loop {
-        let deadline = Instant::now() + timeout;
-        match open(address, timeout) {
-            Err(cause) if address.is_awaited(&cause) && Instant::now() < until => std::thread::sleep(PAUSE),
-            opened => return Ok((opened?, deadline)),
-        }
     }
 }
 
@@ -169,7 +212,11 @@ fn talk(stream: &mut dyn Stream, request: &[u8], deadline: Instant) -> io::Resul
         left => Ok(left),
     };
     stream.set_timeout(left()?)?;
-    stream.write_all(request)?;
+    match stream.write_all(request) {
+        // An agent may refuse a request, and close the connection, before it has read all of it.
+        Err(cause) if cause.kind() == io::ErrorKind::BrokenPipe => {}
+        written => written?,
+    }
     let mut answer = Vec::new();
     let mut chunk = [0; CHUNK];
     loop {
@@ -182,22 +229,28 @@ fn talk(stream: &mut dyn Stream, request: &[u8], deadline: Instant) -> io::Resul
         if answer.len() > MAX_ANSWER {
             return Err(io::ErrorKind::InvalidData.into());
         }
-        if kept_length(&answer).is_some_and(|length| answer.len() >= length) {
+        if head_of(&answer).is_some_and(|head| answer.len() >= head.whole_length) {
             return Ok(answer);
         }
     }
 }
 
-/// The bytes of a whole answer after which the agent keeps the connection. It is `None` until the headers have said so.
-fn kept_length(start: &[u8]) -> Option<usize> {
+struct Head {
+    /// Bytes of the headers and the body.
+    whole_length: usize,
+    keeps_alive: bool,
+}
+
+/// It is `None` until the headers have told the length.
+fn head_of(start: &[u8]) -> Option<Head> {
     let head_length = start.windows(4).take(CHUNK).position(|bytes| bytes == b"\r\n\r\n")? + 4;
     let head = std::str::from_utf8(&start[..head_length]).ok()?;
     let header = |wanted: &str| {
         let mut headers = head.lines().filter_map(|line| line.split_once(':'));
         headers.find(|(name, _)| name.eq_ignore_ascii_case(wanted)).map(|(_, value)| value.trim())
     };
-    header("connection").filter(|value| value.eq_ignore_ascii_case("keep-alive"))?;
-    head_length.checked_add(header("content-length")?.parse().ok()?)
+    let keeps_alive = header("connection").is_some_and(|value| value.eq_ignore_ascii_case("keep-alive"));
+    Some(Head { whole_length: head_length.checked_add(header("content-length")?.parse().ok()?)?, keeps_alive })
 }
 
 /// Status and body of an HTTP answer.

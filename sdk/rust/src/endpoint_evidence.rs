@@ -71,7 +71,9 @@ impl EndpointEvidence {
     /// Tells the application of each kind of problem once.
     pub(crate) fn warn(&self, kind: &str, problem: &str) {
         let mut warned = locked(&self.warned);
-        if warned.len() < MAX_WARNINGS && warned.insert(kind.to_owned()) {
+        let is_new = warned.len() < MAX_WARNINGS && warned.insert(kind.to_owned());
+        drop(warned);
+        if is_new {
             // eprintln! would panic where the stream is closed.
             drop(writeln!(std::io::stderr(), "warning: the attestation endpoint: {problem}"));
         }
@@ -117,7 +119,7 @@ impl EndpointEvidence {
         // On SEV-SNP our agent must hash the statement itself, and upstream's agent reads only the hash.
         let fields =
             [("site_statement", hex::encode(content).into()), ("report_data", hex::encode(report_data).into())];
-        let answer = match self.agent.call(self.path, &fields) {
+        let answer = match self.agent.call_for_stranger(self.path, &fields) {
             Err(error) if error.code() == "INVALID_ARGUMENT" => {
                 *locked(&self.refused_at) = Some(Instant::now());
                 return Ok(None);
@@ -165,7 +167,7 @@ impl EndpointEvidence {
     fn attest_gpus(&self, challenge: &[u8]) -> Result<Value, Error> {
         let no_gpus = || Error::new("NO_GPU_EVIDENCE", "this site gives no evidence of GPUs");
         let fields = [("gpu_challenge", hex::encode(challenge).into()), ("include_boottime_gpu_evidence", true.into())];
-        let answer = match self.agent.call("/v1/Attest", &fields) {
+        let answer = match self.agent.call_for_stranger("/v1/Attest", &fields) {
             Err(error) if WITHOUT_GPUS.contains(&error.code()) => return Err(no_gpus()),
             result => result?,
         };

@@ -5,9 +5,10 @@ use crate::Error;
 /// `{:?}` makes the first word of a missing `Option`, and `{}` makes the second of a missing JSON value.
 const FORMATTED: [&str; 2] = ["None", "null"];
 
-/// A word beside `@` is part of an email address. No message has another part of the name, which may be a person's.
+/// Only a whole part counts, since real names have these words too.
+/// No message has another part of the name, which may be a person's.
 pub(crate) fn check_key_name(parameter: &str, name: &str) -> Result<(), Error> {
-    let mut parts = name.split(|letter: char| !letter.is_alphanumeric() && letter != '@');
+    let mut parts = name.split(['/', ':']);
     let Some(word) = parts.find(|part| FORMATTED.contains(part)) else { return Ok(()) };
     let problem = format!(
         "get_key got a {parameter} with the part \"{word}\", so all calls that lack this value would share a key. \

@@ -3,6 +3,7 @@
 mod address;
 mod answer;
 mod attestation_endpoint;
+mod call_queue;
 mod caller;
 mod certificate_key;
 mod challenge;

@@ -6,7 +6,6 @@ use std::io::Write;
 use std::sync::Once;
 
 const FRESH_GPU_FORMAT: &str = "nvidia-nvattest-collect-evidence-json-v1";
-const EMPTY_QUOTE: &str = "get_quote gives an empty quote, because this machine has no Intel TDX. Use attest";
 const OTHER_DATA: &str =
     "the evidence does not hold the report data that were sent, so it may be a simulator's recording";
 
@@ -78,19 +77,15 @@ fn contains(bytes: &[u8], part: &[u8]) -> bool {
 
 pub(crate) fn quote(answer: &Answer, report_data: &[u8]) -> Result<Quote, Error> {
     let quote = answer.bytes("quote")?;
+    if quote.is_empty() {
+        return Err(Error::new("UNSUPPORTED_PLATFORM", "this machine has no Intel TDX, and so no quote: use attest"));
+    }
     // Upstream's older agents have neither report_data nor vm_config.
     let told = if answer.has("report_data") { answer.bytes("report_data")? } else { Vec::new() };
     let vm_config = answer.optional_text("vm_config")?.unwrap_or_default();
     answer.require(told.is_empty() || told == padded(report_data), "report_data", "the data that were sent")?;
-    let has_evidence = !quote.is_empty() || answer.optional_text("attestation")?.is_some();
-    answer.require(has_evidence, "quote", "filled in: without Intel TDX, use attest")?;
-    evidence(answer, if quote.is_empty() { "attestation" } else { "quote" }, report_data)?;
-    let event_log = answer.text("event_log")?;
-    if quote.is_empty() {
-        static WARNED: Once = Once::new();
-        warn(&WARNED, EMPTY_QUOTE);
-    }
-    Ok(Quote { quote, event_log, report_data: told, vm_config })
+    evidence(answer, "quote", report_data)?;
+    Ok(Quote { quote, event_log: answer.text("event_log")?, report_data: told, vm_config })
 }
 
 /// The nonce is given for fresh evidence.

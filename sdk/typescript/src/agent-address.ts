@@ -39,7 +39,7 @@ export function agentAddress(endpoint: string | undefined, usual: readonly strin
 const givenEndpoint = (endpoint: string | undefined): string | undefined =>
   endpoint || process.env['DSTACK_SIMULATOR_ENDPOINT'];
 
-function isInVolume(socketPath: string): boolean {
+export function isInVolume(socketPath: string): boolean {
   const folder = dirname(socketPath);
   return VOLUMES.includes(folder) && existsSync(folder);
 }

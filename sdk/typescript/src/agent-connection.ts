@@ -1,15 +1,17 @@
 import { setTimeout as sleep } from 'node:timers/promises';
-import { agentAddress, isAwaited, USE_SOCKET } from './agent-address.js';
-import { codeOf, type HttpAnswer, post } from './agent-request.js';
+import { agentAddress, isAwaited, isInVolume, USE_SOCKET } from './agent-address.js';
+import { codeOf, type HttpAnswer, post, timedOut } from './agent-request.js';
 import { Answer } from './answer.js';
+import { CallQueue } from './call-queue.js';
 import { DstackError } from './dstack-error.js';
 import type { AgentRequest } from './exchange.js';
-import { checkTimeout, EPOCH_NAME, readOptions } from './options.js';
+import { checkTimeout, readOptions } from './options.js';
 
 export interface ClientOptions {
   /**
    * Milliseconds a call may take. Default: 30000; evidence takes the hardware up to a few seconds. Before that, a call
-   * waits as long for a socket in a mounted volume.
+   * waits as long for a socket in a mounted volume. Its wait behind other calls does not count while those are
+   * answered quickly.
    */
   readonly timeoutMs?: number;
 }
@@ -17,6 +19,10 @@ export interface ClientOptions {
 const TIMEOUT_MS = 30_000;
 /** Milliseconds between attempts to reach an agent that does not listen yet. */
 const PAUSE_MS = 100;
+/** A stranger's request waits only so long for an agent that is away. */
+const STRANGERS_WAIT_MS = 1_000;
+/** Outside a volume, broken connections after which a request is sent again. */
+const MAX_REPEATS = 3;
 
 /** Calls of the guest agent: JSON over HTTP. */
 export class AgentConnection {
@@ -31,9 +37,7 @@ export class AgentConnection {
       );
     agentAddress(endpoint);
     this.#endpoint = endpoint;
-    this.#timeoutMs =
-      readOptions('the dstack client', options, { known: { timeoutMs: 'plain' }, refused: EPOCH_NAME }).timeoutMs ??
-      TIMEOUT_MS;
+    this.#timeoutMs = readOptions('the dstack client', options, ['timeoutMs']).timeoutMs ?? TIMEOUT_MS;
     checkTimeout(this.#timeoutMs);
   }
 
@@ -46,12 +50,23 @@ export class AgentConnection {
     for (const [name, value] of Object.entries(message))
       if (typeof value === 'number' && !Number.isFinite(value)) throw new TypeError(`${name} is invalid: ${value}`);
     // An event is never repeated, since it may have been measured. So it risks no connection that the agent is closing.
-    const isRepeatable = path !== '/EmitEvent';
-    const request = { path, body: JSON.stringify(message), timeoutMs, mayReuse: isRepeatable };
-    const { status, text } = await postWhenThere(this.#endpoint, request).catch((error: unknown) => {
-      if (isRepeatable && brokeOff(error)) return postWhenThere(this.#endpoint, { ...request, mayReuse: false });
-      throw error;
-    });
+    const request = { path, body: JSON.stringify(message), timeoutMs, mayReuse: path !== '/EmitEvent' };
+    const answer = await CallQueue.of(this.#endpoint, path).run(timeoutMs, (leftMs) =>
+      postWhenThere(this.#endpoint, request, leftMs, leftMs),
+    );
+    if (answer === null) throw timedOut(request);
+    return this.#read(request, answer);
+  }
+
+  /** A call that a stranger has caused. Few of those are in progress, so they wait in no queue. @throws DstackError */
+  async callForStranger(path: string, message: Readonly<Record<string, unknown>>): Promise<Answer> {
+    const timeoutMs = this.#timeoutMs;
+    const request = { path, body: JSON.stringify(message), timeoutMs, mayReuse: true };
+    const waitMs = Math.min(timeoutMs, STRANGERS_WAIT_MS);
+    return this.#read(request, await postWhenThere(this.#endpoint, request, timeoutMs, waitMs));
+  }
+
+  async #read({ path, timeoutMs }: AgentRequest, { status, text }: HttpAnswer): Promise<Answer> {
     const fields = parseJson(text);
     if (status === 200 && fields !== undefined) return new Answer(path, fields);
     const [error, code, kmsCode, reason] = ['error', 'code', 'kms_code', 'reason'].map((name) => {
@@ -81,21 +96,33 @@ export class AgentConnection {
   }
 }
 
-/** True if the agent has closed an idle connection or was restarted. A new connection then reaches it at once. */
-function brokeOff(error: unknown): boolean {
-  const code = error instanceof DstackError ? codeOf(error.cause) : undefined;
-  return code === 'ECONNRESET' || code === 'EPIPE';
-}
-
-/** After a reboot Docker starts containers in any order, and the agent's container may restart at any time. */
-async function postWhenThere(endpoint: string | undefined, request: AgentRequest): Promise<HttpAnswer> {
-  for (const until = performance.now() + request.timeoutMs; ; await sleep(PAUSE_MS)) {
+/**
+ * After a reboot Docker starts containers in any order, and the agent's container may restart at any time.
+ * @param leftMs for the first attempt
+ * @param waitMs for an agent that is away
+ */
+async function postWhenThere(
+  endpoint: string | undefined,
+  request: AgentRequest,
+  leftMs: number,
+  waitMs: number,
+): Promise<HttpAnswer> {
+  const until = performance.now() + waitMs;
+  for (let breaks = 0; ; leftMs = request.timeoutMs) {
     const address = agentAddress(endpoint);
     try {
-      return await post(address, request);
+      return await post(address, breaks === 0 ? request : { ...request, mayReuse: false }, leftMs);
     } catch (error) {
-      if (!isAwaited(address, codeOf(Object(error).cause)) || performance.now() >= until) throw error;
+      const code = codeOf(Object(error).cause);
+      const brokeOff = request.mayReuse && (code === 'ECONNRESET' || code === 'EPIPE');
+      // The agent may only have closed an idle connection, and a new one then reaches it at once.
+      if (brokeOff && ++breaks === 1) continue;
+      const mayComeBack = brokeOff
+        ? breaks <= MAX_REPEATS || ('socketPath' in address && isInVolume(address.socketPath))
+        : isAwaited(address, code);
+      if (!mayComeBack || performance.now() >= until) throw error;
     }
+    await sleep(PAUSE_MS);
   }
 }
 

@@ -16,8 +16,7 @@ export interface HttpAnswer {
 }
 
 /** @throws DstackError */
-export function post(address: AgentAddress, request: AgentRequest): Promise<HttpAnswer> {
-  const { path, timeoutMs } = request;
+export function post(address: AgentAddress, request: AgentRequest, leftMs = request.timeoutMs): Promise<HttpAnswer> {
   return new Promise((resolve, reject) => {
     let text = '';
     const receiver: Receiver = {
@@ -33,9 +32,7 @@ export function post(address: AgentAddress, request: AgentRequest): Promise<Http
       'socketPath' in address
         ? exchangeOnSocket(address.socketPath, request, receiver)
         : exchangeAtUrl(address.url, request, receiver);
-    const late = (): void =>
-      end(new DstackError('TIMEOUT', `the guest agent did not answer ${path} in ${timeoutMs} ms`));
-    const timer = setTimeout(late, timeoutMs).unref();
+    const timer = setTimeout(() => end(timedOut(request)), Math.ceil(leftMs)).unref();
 
     function end(outcome: HttpAnswer | DstackError): void {
       clearTimeout(timer);
@@ -44,6 +41,10 @@ export function post(address: AgentAddress, request: AgentRequest): Promise<Http
       else resolve(outcome);
     }
   });
+}
+
+export function timedOut({ path, timeoutMs }: AgentRequest): DstackError {
+  return new DstackError('TIMEOUT', `the guest agent did not answer ${path} in ${timeoutMs} ms`);
 }
 
 /** Under Jest and in `node:vm`, Node's errors are no instances of this realm's `Error`. */

@@ -133,8 +133,7 @@ function send({ status, headers, body }: Reply, response: EndpointResponse, isHe
 }
 
 function readCertificates(options: AttestationEndpointOptions): string[] {
-  const rules = { known: { certificates: 'vital' }, refused: /cert|key|tls|pem/ } as const;
-  const { certificates = [] } = readOptions('attestationEndpoint', options, rules);
+  const { certificates = [] } = readOptions('attestationEndpoint', options, ['certificates']);
   return [certificates].flat().map((path: unknown) => {
     // The message must not repeat the value, which may be a private key.
     if (typeof path !== 'string' || path === '' || path.includes('-----BEGIN'))

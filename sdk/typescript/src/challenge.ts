@@ -48,7 +48,10 @@ export async function attestChallenge(
   const bytes = Buffer.from(challenge);
   const hash = (tag: string): string => createHash('sha512').update(tag).update(bytes).digest('hex');
   // A socket with fewer rights needs the challenge, and upstream's agent reads only its hash.
-  const answer = await agent.call(path, { challenge: bytes.toString('hex'), report_data: hash('dstack-challenge:') });
+  const answer = await agent.callForStranger(path, {
+    challenge: bytes.toString('hex'),
+    report_data: hash('dstack-challenge:'),
+  });
   // Verifiers accept either tag.
   if (!['dstack-challenge:', 'app-data:'].some((tag) => holds(answer.bytes('attestation'), hash(tag))))
     answer.invalid('attestation', 'evidence over the challenge');

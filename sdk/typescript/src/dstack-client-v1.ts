@@ -11,7 +11,7 @@ import { DerivedKeyV1, type TlsKey } from './keys.js';
 import type { AttestResponse, TlsKeyOptions, VersionResponse } from './messages.js';
 import type { AttestResponseV1, GpuEvidence, InfoResponseV1, KeyEpochs } from './messages-v1.js';
 import { checkKeyName, checkMissingEpochs } from './missing-value.js';
-import { checkSurplus, EPOCH_NAME, NO_EPOCHS, readEpochs, readOptions, refuseLateEpochs, SHAPES } from './options.js';
+import { checkSurplus, NO_EPOCHS, readEpochs, readOptions } from './options.js';
 import { readEvidence, readGpuEvidence, readPublicKey, readTlsKey, readVersion } from './results.js';
 import { demandAwait } from './secret.js';
 
@@ -24,7 +24,7 @@ export class DstackClientV1 {
 
   /** @param endpoint as for `DstackClient` */
   constructor(endpoint?: string, options: ClientOptions = {}) {
-    checkSurplus('DstackClientV1(endpoint, options)', arguments, 2, EPOCH_NAME);
+    checkSurplus('DstackClientV1(endpoint, options)', arguments, 2);
     this.#agent = new AgentConnection(endpoint, options);
   }
 
@@ -34,7 +34,7 @@ export class DstackClientV1 {
     algorithm: 'secp256k1' | 'ed25519',
     epochs: KeyEpochs = NO_EPOCHS,
   ): Promise<DerivedKeyV1> {
-    refuseLateEpochs('getKey(domain, algorithm, epochs)', arguments, 3);
+    checkSurplus('getKey(domain, algorithm, epochs)', arguments, 3);
     const { rootEpoch, appEpoch } = readEpochs('getKey', epochs);
     checkKeyName('domain', domain);
     checkMissingEpochs('getKey', arguments, 2, { rootEpoch, appEpoch });
@@ -50,20 +50,20 @@ export class DstackClientV1 {
 
   /** A new random P-256 key and a certificate for it, signed by the application's CA. */
   async issueCert(options: TlsKeyOptions = {}): Promise<TlsKey> {
-    checkSurplus('issueCert(options)', arguments, 1, SHAPES.certificate);
+    checkSurplus('issueCert(options)', arguments, 1);
     const answer = await this.#agent.call('/v1/IssueCert', certificateRequest('issueCert', options));
     return readTlsKey(answer);
   }
 
   /** The whole of `GET /attestation`, as `DstackClient.attestationEndpoint`. */
   attestationEndpoint(options: AttestationEndpointOptions = {}): AttestationEndpoint {
-    checkSurplus('attestationEndpoint(options)', arguments, 1, /cert/);
+    checkSurplus('attestationEndpoint(options)', arguments, 1);
     return attestationEndpoint(this.#agent, '/v1/Attest', options);
   }
 
   /** The answer to `GET /attestation?challenge=…`, as that of `DstackClient.answerChallenge`. */
   async answerChallenge(challenge: Challenge): Promise<AttestResponse> {
-    checkSurplus('answerChallenge(challenge)', arguments, 1, SHAPES.evidence);
+    checkSurplus('answerChallenge(challenge)', arguments, 1);
     return answerChallenge(challenge, this.#agent, '/v1/Attest');
   }
 
@@ -76,11 +76,8 @@ export class DstackClientV1 {
     reportData: string | Uint8Array,
     options: { readonly includeBoottimeGpuEvidence?: boolean } = {},
   ): Promise<AttestResponseV1> {
-    checkSurplus('attest(reportData, options)', arguments, 2, SHAPES.evidence);
-    const { includeBoottimeGpuEvidence } = readOptions('attest', options, {
-      known: { includeBoottimeGpuEvidence: 'vital' },
-      refused: SHAPES.evidence,
-    });
+    checkSurplus('attest(reportData, options)', arguments, 2);
+    const { includeBoottimeGpuEvidence } = readOptions('attest', options, ['includeBoottimeGpuEvidence']);
     const report_data = hex('reportData', reportData);
     const answer = await this.#agent.call('/v1/Attest', {
       report_data,
@@ -102,7 +99,6 @@ export class DstackClientV1 {
   }
 
   async info(): Promise<InfoResponseV1> {
-    checkSurplus('info()', arguments, 0);
     const answer = await this.#agent.call('/v1/Info', {});
     return {
       app_id: answer.text('app_id'),
@@ -121,7 +117,6 @@ export class DstackClientV1 {
   }
 
   async version(): Promise<VersionResponse> {
-    checkSurplus('version()', arguments, 0);
     return readVersion(await this.#agent.call('/v1/Version', {}));
   }
 }

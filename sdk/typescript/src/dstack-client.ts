@@ -23,15 +23,7 @@ import type {
 } from './messages.js';
 import type { KeyEpochs } from './messages-v1.js';
 import { checkKeyName, checkMissingEpochs } from './missing-value.js';
-import {
-  checkSurplus,
-  EPOCH_NAME,
-  NO_EPOCHS,
-  readCertificateOptions,
-  readEpochs,
-  refuseLateEpochs,
-  SHAPES,
-} from './options.js';
+import { checkSurplus, NO_EPOCHS, readCertificateOptions, readEpochs } from './options.js';
 import { readEvidence, readQuote, readSignature, readTlsKey, readToken, readVersion } from './results.js';
 import { demandAwait } from './secret.js';
 
@@ -50,7 +42,7 @@ export class DstackClient {
    *   `/var/run/dstack.sock`
    */
   constructor(endpoint?: string, options: ClientOptions = {}) {
-    checkSurplus('DstackClient(endpoint, options)', arguments, 2, EPOCH_NAME);
+    checkSurplus('DstackClient(endpoint, options)', arguments, 2);
     this.#agent = new AgentConnection(endpoint, options);
   }
 
@@ -78,7 +70,7 @@ export class DstackClient {
           'other keys, use DstackClientV1',
       );
     }
-    refuseLateEpochs('getKey(path, purpose, algorithm, epochs)', arguments, 4);
+    checkSurplus('getKey(path, purpose, algorithm, epochs)', arguments, 4);
     const { rootEpoch, appEpoch } = readEpochs('getKey', epochs);
     checkMissingEpochs('getKey', arguments, 3, { rootEpoch, appEpoch });
     const request = { path, purpose, algorithm: algorithm ?? 'secp256k1' };
@@ -93,7 +85,7 @@ export class DstackClient {
 
   /** A new random P-256 key and a certificate for it, signed by the application's CA. */
   async getTlsKey(options: TlsKeyOptions = {}): Promise<TlsKey> {
-    checkSurplus('getTlsKey(options)', arguments, 1, SHAPES.certificate);
+    checkSurplus('getTlsKey(options)', arguments, 1);
     const answer = await this.#agent.call('/GetTlsKey', certificateRequest('getTlsKey', options));
     return readTlsKey(answer);
   }
@@ -103,7 +95,7 @@ export class DstackClient {
    * @param audience the name that the service expects in the claim `aud`
    */
   async getToken(audience: string): Promise<Token> {
-    checkSurplus('getToken(audience)', arguments, 1, SHAPES.token);
+    checkSurplus('getToken(audience)', arguments, 1);
     const answer = await this.#agent.call('/GetToken', { audience }).catch((error: unknown) => {
       // Upstream's agent sends no code, so only the text tells that it lacks the method.
       if (!(error instanceof DstackError) || error.message !== 'Service not found: GetToken') throw error;
@@ -117,7 +109,7 @@ export class DstackClient {
    * time share one piece of evidence, which also names the keys of `certificates`. Make it once, and use it for all.
    */
   attestationEndpoint(options: AttestationEndpointOptions = {}): AttestationEndpoint {
-    checkSurplus('attestationEndpoint(options)', arguments, 1, /cert/);
+    checkSurplus('attestationEndpoint(options)', arguments, 1);
     return attestationEndpoint(this.#agent, '/Attest', options);
   }
 
@@ -130,17 +122,17 @@ export class DstackClient {
    *   try again (status 503)
    */
   async answerChallenge(challenge: Challenge): Promise<AttestResponse> {
-    checkSurplus('answerChallenge(challenge)', arguments, 1, SHAPES.evidence);
+    checkSurplus('answerChallenge(challenge)', arguments, 1);
     return answerChallenge(challenge, this.#agent, '/Attest');
   }
 
   /**
-   * A quote of Intel TDX. On other platforms it is empty, and the call warns: use `attest` there.
+   * A quote of Intel TDX. Other platforms fail with `UNSUPPORTED_PLATFORM`: use `attest` there.
    * Pass no caller's bytes, which can get the caller a certificate of the application. Use `answerChallenge`.
    * @param reportData at most 64 bytes; the hardware signs them, padded with zeros
    */
   async getQuote(reportData: string | Uint8Array): Promise<QuoteResponse> {
-    checkSurplus('getQuote(reportData)', arguments, 1, SHAPES.evidence);
+    checkSurplus('getQuote(reportData)', arguments, 1);
     const report_data = hex('reportData', reportData);
     return readQuote(await this.#agent.call('/GetQuote', { report_data }), report_data);
   }
@@ -151,7 +143,7 @@ export class DstackClient {
    * @param reportData at most 64 bytes, or 32 on SEV-SNP; the hardware signs them, padded with zeros
    */
   async attest(reportData: string | Uint8Array): Promise<AttestResponse> {
-    checkSurplus('attest(reportData)', arguments, 1, SHAPES.evidence);
+    checkSurplus('attest(reportData)', arguments, 1);
     const report_data = hex('reportData', reportData);
     return {
       attestation: readEvidence(await this.#agent.call('/Attest', { report_data }), 'attestation', report_data),
@@ -159,7 +151,6 @@ export class DstackClient {
   }
 
   async info(): Promise<InfoResponse> {
-    checkSurplus('info()', arguments, 0);
     const answer = await this.#agent.call('/Info', {});
     return {
       app_id: answer.text('app_id'),
@@ -179,7 +170,6 @@ export class DstackClient {
   }
 
   async gpuInfo(): Promise<GpuInfoResponse> {
-    checkSurplus('gpuInfo()', arguments, 0);
     return { attestation: (await this.#agent.call('/GpuInfo', {})).text('attestation') };
   }
 
@@ -191,7 +181,7 @@ export class DstackClient {
 
   /** Signs with the application's key of the path `vms`. `getKey('vms')` returns that private key. */
   async sign(algorithm: SignatureAlgorithm, data: string | Uint8Array): Promise<SignResponse> {
-    checkSurplus('sign(algorithm, data)', arguments, 2, SHAPES.signature);
+    checkSurplus('sign(algorithm, data)', arguments, 2);
     const answer = await this.#agent.call('/Sign', { algorithm, data: hex('data', data) });
     return readSignature(answer, algorithm);
   }
@@ -218,13 +208,11 @@ export class DstackClient {
   }
 
   async version(): Promise<VersionResponse> {
-    checkSurplus('version()', arguments, 0);
     return readVersion(await this.#agent.call('/Version', {}));
   }
 
   /** True if an agent answers within half a second, and false for another service. Never throws. */
   async isReachable(): Promise<boolean> {
-    checkSurplus('isReachable()', arguments, 0);
     // Upstream's older agents refuse the first call, and so does another service.
     for (const path of ['/Version', '/Info']) {
       const code = await this.#agent.call(path, {}, PROBE_MS).then(

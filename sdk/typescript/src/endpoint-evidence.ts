@@ -70,7 +70,10 @@ export class EndpointEvidence {
     if (this.#isRefused()) return null;
     try {
       // On SEV-SNP our agent must hash the statement itself, and upstream's agent reads only the hash.
-      const answer = await this.#agent.call(this.#path, { site_statement: content, report_data: reportData });
+      const answer = await this.#agent.callForStranger(this.#path, {
+        site_statement: content,
+        report_data: reportData,
+      });
       if (!holds(answer.bytes('attestation'), reportData)) answer.invalid('attestation', 'evidence over the statement');
       return opening(answer.text('attestation'));
     } catch (error) {
@@ -99,9 +102,11 @@ export class EndpointEvidence {
 
   async #answerWithGpus(challenge: Uint8Array): Promise<Body> {
     const message = { gpu_challenge: Buffer.from(challenge).toString('hex'), include_boottime_gpu_evidence: true };
-    const answer = await inOnePlace(() => this.#agent.call('/v1/Attest', message)).catch((error: unknown) => {
-      throw error instanceof DstackError && WITHOUT_GPUS.includes(error.code) ? noGpus() : error;
-    });
+    const answer = await inOnePlace(() => this.#agent.callForStranger('/v1/Attest', message)).catch(
+      (error: unknown) => {
+        throw error instanceof DstackError && WITHOUT_GPUS.includes(error.code) ? noGpus() : error;
+      },
+    );
     const bundles = (name: string): object[] =>
       answer.answers(name).map((bundle) => ({ ...readGpuEvidence(bundle), evidence: bundle.text('evidence') }));
     const gpu_evidence = bundles('gpu_evidence');

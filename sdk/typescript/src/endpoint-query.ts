@@ -1,7 +1,6 @@
 // What a stranger asks of `GET /attestation`.
 import { ASK_FOR_CHALLENGE, readChallenge } from './challenge.js';
 import { DstackError } from './dstack-error.js';
-import { folded } from './options.js';
 
 export type Question =
   | { readonly challenge: Uint8Array; readonly gpus: boolean }
@@ -21,7 +20,7 @@ const mistake = (problem: string): DstackError => new DstackError('INVALID_CHALL
 export function readQuery(text: string): Question {
   const query = new URLSearchParams(text);
   for (const name of query.keys()) {
-    const word = folded(name).replace(/\[.*/s, '');
+    const word = name.replace(/[_-]|\[.*/gs, '').toLowerCase();
     if (DEMANDS.includes(word))
       throw mistake(`this URL takes no nonce, report_data or user_data: ${ASK_FOR_CHALLENGE}`);
     if (PARAMETERS.includes(word) && name !== word) throw mistake(`the parameter must be spelt ${word}`);

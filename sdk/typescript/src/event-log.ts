@@ -22,7 +22,7 @@ const DIGEST_BYTES = 48;
 export function replayRtmrs(quote: Answer): string[] {
   const entries = new Answer('/GetQuote', { event_log: quote.json('event_log') }).answers('event_log');
   // An empty log would give zeros, which look like measurements.
-  if (entries.length === 0) quote.invalid('event_log', 'a list of events: without Intel TDX, use attest');
+  if (entries.length === 0) quote.invalid('event_log', 'a list of events');
   const registers: Buffer[] = Array.from({ length: REGISTERS }, () => Buffer.alloc(DIGEST_BYTES));
   for (const entry of entries) {
     const imr = entry.count('imr');

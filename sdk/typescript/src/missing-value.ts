@@ -1,9 +1,9 @@
 // A missing value must select no secret (docs/reference/sdk-secrets.md). The KMS client uses this too.
 import { unescape } from 'node:querystring';
-import { folded, onTheWire, type Refuse, typeError } from './options.js';
+import { onTheWire, type Refuse, typeError } from './options.js';
 
-/** A template makes these texts of a value that is missing. A word beside `@` is part of an email address. */
-const FORMATTED = /(?<![\p{L}\p{N}@])(?:undefined|null|NaN|Invalid Date)(?![\p{L}\p{N}@])|\[object \w+\]/u;
+/** A template makes these texts of a value that is missing. Real names have these words too, so only a whole part counts. */
+const FORMATTED = /(?<![^/:])(?:undefined|null|NaN|Invalid Date)(?![^/:])|\[object \w+\]/;
 
 /** No message has another part of the name, which may be a person's. */
 export function checkKeyName(parameter: string, name: unknown, refuse: Refuse = typeError): void {
@@ -37,9 +37,7 @@ export function checkMissingEpochs(
       throw refuse(`${call}: ${name} is unknown, so name it as a number, or leave it out for the current key`);
 }
 
-/** Finds an option in any spelling, even without a value. A row of a database may have it on its prototype. */
+/** Finds an option in either spelling, even without a value. A row of a database may have it on its prototype. */
 export function hasOption(options: unknown, name: string): boolean {
-  const fields = Object(options) as object;
-  const spellings = [name, onTheWire(name)];
-  return spellings.some((each) => each in fields) || Object.keys(fields).some((key) => folded(key) === folded(name));
+  return [name, onTheWire(name)].some((spelling) => spelling in Object(options));
 }

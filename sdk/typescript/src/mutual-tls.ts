@@ -115,7 +115,7 @@ export async function mutualTls(options: MutualTlsOptions = {}): Promise<MutualT
     connect: (place, peers) => connector(readPeers('connect(options, peers)', peers), source, connections)(place),
     peerOf,
     async shutdown(given = {}) {
-      const { timeoutMs: waitMs } = readOptions('shutdown', given, { known: { timeoutMs: 'plain' } });
+      const { timeoutMs: waitMs } = readOptions('shutdown', given, ['timeoutMs']);
       checkTimeout(waitMs);
       const isDrained = await drain(connections, waitMs ?? SHUTDOWN_MS);
       source.close();
@@ -127,11 +127,7 @@ export async function mutualTls(options: MutualTlsOptions = {}): Promise<MutualT
 }
 
 function readMutualTlsOptions(given: MutualTlsOptions): MutualTlsOptions {
-  const { endpoint, timeoutMs, onError } = readOptions('mutualTls', given, {
-    known: { endpoint: 'vital', timeoutMs: 'plain', onError: 'plain' },
-    // Peers are named for each server and each client. A list here would check nobody.
-    refused: /peer|app|allow/,
-  });
+  const { endpoint, timeoutMs, onError } = readOptions('mutualTls', given, ['endpoint', 'timeoutMs', 'onError']);
   if (typeof (endpoint ?? '') !== 'string') throw new TypeError('mutualTls: endpoint must be the path of a socket');
   if (typeof (onError ?? warn) !== 'function') throw new TypeError('mutualTls: onError must be a function');
   checkTimeout(timeoutMs);

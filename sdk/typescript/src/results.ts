@@ -1,5 +1,6 @@
 // An answer counts only if it holds what was asked for (spec/sdk-responses.md). No signature is verified here.
 import type { Answer } from './answer.js';
+import { DstackError } from './dstack-error.js';
 import { TlsKey, Token } from './keys.js';
 import type { QuoteResponse, SignResponse, VersionResponse } from './messages.js';
 import type { GpuEvidence } from './messages-v1.js';
@@ -55,22 +56,18 @@ export function holds(evidence: Uint8Array, reportData: string): boolean {
 const padded = (reportData: string): string => reportData.padEnd(128, '0');
 
 export function readQuote(answer: Answer, reportData: string): QuoteResponse {
-  const [quote, told] = [answer.text('quote'), answer.text('report_data', '')];
+  if (answer.text('quote') === '')
+    throw new DstackError('UNSUPPORTED_PLATFORM', 'this machine has no Intel TDX, and so no quote: use attest');
+  const told = answer.text('report_data', '');
   if (told !== '' && told.toLowerCase() !== padded(reportData))
     answer.invalid('report_data', 'the data that were sent');
-  if (quote === '' && answer.text('attestation', '') === '')
-    answer.invalid('quote', 'filled in: without Intel TDX, use attest');
-  readEvidence(answer, quote === '' ? 'attestation' : 'quote', reportData);
-  const result = {
-    quote,
+  return {
+    quote: readEvidence(answer, 'quote', reportData),
     event_log: answer.text('event_log'),
     report_data: told,
     vm_config: answer.text('vm_config', ''),
     replayRtmrs: () => replayRtmrs(answer),
   };
-  if (quote === '')
-    warnOnce('getQuote gives an empty quote, because this machine has no Intel TDX. Use attest', 'DSTACK_EMPTY_QUOTE');
-  return result;
 }
 
 /** @param nonce in hex, for fresh evidence */

@@ -42,7 +42,7 @@ async function evidence(client, system, check, from) {
   const challenge = randomBytes(32);
   const rtmrs = system.hasQuotes
     ? await quotes(client, challenge, check, from)
-    : await noQuotes(client, challenge, check);
+    : await noQuotes(client, challenge, check, from);
   await check('DstackClient.getQuote: 65 bytes are refused', () => assert.rejects(client.getQuote(randomBytes(65))));
   await check('DstackClient.attest', async () => {
     const { attestation } = await client.attest(challenge);
@@ -91,8 +91,9 @@ async function quotes(client, challenge, check, from) {
 }
 
 /** Without Intel TDX there are no registers. */
-async function noQuotes(client, challenge, check) {
-  await check('DstackClient.getQuote: an empty quote and an empty log', async () => {
+async function noQuotes(client, challenge, check, from) {
+  await check('DstackClient.getQuote: an empty quote and an empty log, or our refusal', async () => {
+    if (from === '@dstack/sdk') return assert.rejects(client.getQuote(challenge), { code: 'UNSUPPORTED_PLATFORM' });
     const { quote, event_log: log } = await client.getQuote(challenge);
     assert.deepEqual([quote, JSON.parse(log)], ['', []]);
   });

@@ -4,10 +4,12 @@ import asyncio
 import json
 import os
 import tempfile
+import threading
 import time
 import unittest
 from pathlib import Path
 from unittest import mock
+from warnings import catch_warnings
 
 from dstack import AsyncDstackClient, DstackClient, DstackError
 from dstack._site_keys import SiteKeys
@@ -41,6 +43,30 @@ class Endpoint(unittest.TestCase):
         with later("monotonic", 60):
             self.assertNotEqual(json.loads(endpoint.respond("").body)["attestation"], first["attestation"])
 
+    def test_takes_a_second_request_while_it_starts_a_thread(self):
+        # gevent switches to another request then, on the same real thread.
+        for query in ("", f"challenge={(MARK + os.urandom(24)).hex()}"):
+            endpoint, start, others = DstackClient().attestation_endpoint(), threading.Thread.start, []
+
+            def switch(thread, endpoint=endpoint, query=query, start=start, others=others):
+                if not others:
+                    others.append(threading.Thread(target=endpoint._begin, args=("GET", query, ""), daemon=True))
+                    start(others[0])
+                    others[0].join(10)
+                    others.append(others[0].is_alive())
+                start(thread)
+
+            with mock.patch.object(threading.Thread, "start", switch):
+                self.assertEqual(endpoint.respond(query).status, 200)
+            self.assertFalse(others[1], "the second request was blocked")
+
+    def test_recovers_after_no_thread_could_be_started(self):
+        endpoint = DstackClient().attestation_endpoint()
+        for query in ("", f"challenge={(MARK + os.urandom(24)).hex()}"):
+            with mock.patch.object(threading.Thread, "start", side_effect=RuntimeError), catch_warnings(action="ignore"):
+                self.assertEqual(endpoint.respond(query).status, 503)
+            self.assertEqual(endpoint.respond(query).status, 200)
+
     def test_takes_the_query_and_the_address_as_flask_gives_them(self):
         endpoint = DstackClient().attestation_endpoint()
         self.assertIn("site", json.loads(endpoint.respond(b"challenge=" + (MARK + os.urandom(32)).hex().encode(), None).body))
@@ -66,6 +92,15 @@ class Endpoint(unittest.TestCase):
         for host in range(2048):
             places.take(f"::ffff:10.0.{host >> 8}.{host & 255}")
         self.assertRaises(DstackError, places.take, "::1")
+
+    def test_blocks_no_event_loop(self):
+        endpoint = DstackClient().attestation_endpoint()
+
+        async def ask():
+            self.assertRaisesRegex(RuntimeError, "would block", endpoint.respond, "")
+            return await asyncio.to_thread(endpoint.respond, "")
+
+        self.assertEqual(asyncio.run(ask()).status, 200)
 
     def test_serves_one_event_loop_after_another(self):
         endpoint = AsyncDstackClient().attestation_endpoint()

@@ -121,6 +121,34 @@ class WithFakeAgent(unittest.TestCase):
 
         self.assertEqual(asyncio.run(call()), ["other"])
 
+    def test_a_blocking_call_in_an_event_loop_waits_for_none_of_its_tasks(self):
+        async def calls():
+            slow = asyncio.gather(*(self.async_client.get_key("slow") for _ in range(20)))
+            for _ in range(16):
+                await asyncio.to_thread(self.agent.waiting.get)
+            key = self.client.get_key("blocking")
+            self.agent.go_on.set()
+            await slow
+            return key
+
+        self.assertEqual(asyncio.run(calls()), key_of("blocking"))
+
+    def test_cancelled_calls_give_their_places_back(self):
+        async def calls():
+            slow = [asyncio.create_task(self.async_client.get_key("slow")) for _ in range(50)]
+            for _ in range(16):
+                await asyncio.to_thread(self.agent.waiting.get)
+            for task in slow:
+                task.cancel()
+            await asyncio.wait(slow)
+            again = asyncio.gather(*(self.async_client.get_key("slow") for _ in range(16)))
+            for _ in range(16):
+                await asyncio.to_thread(self.agent.waiting.get, timeout=20)
+            self.agent.go_on.set()
+            return await again
+
+        self.assertEqual(asyncio.run(calls()), [key_of("slow")] * 16)
+
     def test_keeps_16_connections_of_a_burst(self):
         async def burst(prefix):
             names = [f"{prefix}-{index}" for index in range(40)]
@@ -133,6 +161,6 @@ class WithFakeAgent(unittest.TestCase):
 class WithAgent(unittest.TestCase):
     def test_a_request_that_is_too_large_gets_its_refusal_and_spoils_no_later_call(self):
         key, data = DstackClient().get_key("a"), bytes(6 * 1024 * 1024)
-        with self.assertRaisesRegex(DstackError, "status 400"):
+        with self.assertRaisesRegex(DstackError, "payload too large"):
             asyncio.run(AsyncDstackClient().sign("ed25519", data))
         self.assertEqual(asyncio.run(AsyncDstackClient().get_key("a")), key)

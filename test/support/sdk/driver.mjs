@@ -15,8 +15,8 @@ async function make({ socket, call, arguments: given, timeoutMs = 30_000 }) {
   return Reflect.get(client, call.replace('v1.', '')).apply(client, special[call] ?? texts);
 }
 
-const outcomes = [];
-for (const request of /** @type {import('./three-sdks.js').SdkCall[]} */ (await json(process.stdin))) {
+/** @param {import('./three-sdks.js').SdkCall} request */
+async function outcome(request) {
   try {
     const result = await make(request);
     const text =
@@ -25,10 +25,15 @@ for (const request of /** @type {import('./three-sdks.js').SdkCall[]} */ (await 
         : typeof result === 'boolean'
           ? String(result)
           : '';
-    outcomes.push({ code: 'OK', kmsCode: null, text });
+    return { code: 'OK', kmsCode: null, text };
   } catch (error) {
     const { code, kmsCode = null } = error instanceof DstackError ? error : { code: 'ANOTHER_ERROR' };
-    outcomes.push({ code, kmsCode, text: error instanceof Error ? error.message : '' });
+    return { code, kmsCode, text: error instanceof Error ? error.message : '' };
   }
 }
+
+const requests = /** @type {import('./three-sdks.js').SdkCall[]} */ (await json(process.stdin));
+const outcomes = await (process.env['CALLS_AT_ONCE']
+  ? Promise.all(requests.map(outcome))
+  : Array.fromAsync(requests, outcome));
 process.stdout.write(JSON.stringify(outcomes));

@@ -3,9 +3,12 @@
 import asyncio
 import copy
 import json
+import os
 import pickle
 import re
 import sys
+import threading
+from concurrent.futures import ThreadPoolExecutor
 from typing import Any
 
 from dstack import (
@@ -20,20 +23,21 @@ IS_ASYNC = sys.argv[1] == "asyncio"
 Client, ClientV1 = (AsyncDstackClient, AsyncDstackClientV1) if IS_ASYNC else (DstackClient, DstackClientV1)
 
 
-def make(socket: str, call: str, arguments: list[Any], timeout: float = 30) -> Any:
+async def make(socket: str, call: str, arguments: list[Any], timeout: float = 30) -> Any:
     if call == "replayRtmrs":
-        return make(socket, "getQuote", arguments).replay_rtmrs()
+        return (await make(socket, "getQuote", arguments)).replay_rtmrs()
     client = ClientV1(socket) if call.startswith("v1.") else Client(socket, timeout=timeout)
     method = re.sub("[A-Z]", lambda letter: f"_{letter[0].lower()}", call.replace("v1.", ""))
     numbers = [each for each in arguments if isinstance(each, int)]
     epochs = {"root_epoch": numbers[0], "app_epoch": numbers[1]} if numbers else {}
     result = getattr(client, method)(*(each for each in arguments if isinstance(each, str)), **epochs)
-    return asyncio.run(result) if IS_ASYNC else result
+    return await result if IS_ASYNC else result
 
 
-def outcome(request: dict[str, Any]) -> dict[str, object]:
+async def outcome(request: dict[str, Any]) -> dict[str, object]:
     try:
-        result = make(request["socket"], request["call"], request["arguments"], request.get("timeoutMs", 30_000) / 1000)
+        timeout = request.get("timeoutMs", 30_000) / 1000
+        result = await make(request["socket"], request["call"], request["arguments"], timeout)
     except DstackError as raised:
         # An error must keep its fields on the way out of a pool of processes.
         error = copy.copy(pickle.loads(pickle.dumps(raised)))
@@ -44,4 +48,29 @@ def outcome(request: dict[str, Any]) -> dict[str, object]:
     return {"code": "OK", "kmsCode": None, "text": text}
 
 
-json.dump([outcome(request) for request in json.load(sys.stdin)], sys.stdout)
+def outcome_alone(request: dict[str, Any]) -> object:
+    """A blocking call awaits nothing, so it needs no event loop with its files."""
+    if IS_ASYNC:
+        return asyncio.run(outcome(request))
+    try:
+        outcome(request).send(None)
+    except StopIteration as end:
+        return end.value
+    raise AssertionError("a blocking call has awaited something")
+
+
+async def in_tasks(requests: list[dict[str, Any]]) -> list[Any]:
+    return await asyncio.gather(*map(outcome, requests))
+
+
+def in_threads(requests: list[dict[str, Any]]) -> list[Any]:
+    count = min(len(requests), 2000)
+    with ThreadPoolExecutor(count, initializer=threading.Barrier(count).wait) as threads:
+        return list(threads.map(outcome_alone, requests))
+
+
+calls = json.load(sys.stdin)
+if "CALLS_AT_ONCE" in os.environ:
+    json.dump(asyncio.run(in_tasks(calls)) if IS_ASYNC else in_threads(calls), sys.stdout)
+else:
+    json.dump([outcome_alone(call) for call in calls], sys.stdout)

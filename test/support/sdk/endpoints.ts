@@ -39,13 +39,20 @@ export interface Endpoint {
   stderr(): string;
 }
 
+interface EndpointSetUp {
+  readonly certificates?: readonly string[];
+  readonly generation?: 'v0' | 'v1';
+  /** A command that starts the server. */
+  readonly wrapper?: readonly string[];
+}
+
 export async function startEndpoint(
   context: TestContext,
   sdk: EndpointSdk,
   socket: string,
-  { certificates = [], generation = 'v0' }: { certificates?: readonly string[]; generation?: 'v0' | 'v1' } = {},
+  { certificates = [], generation = 'v0', wrapper = [] }: EndpointSetUp = {},
 ): Promise<Endpoint> {
-  const [program, ...words] = await serverOf(context, sdk);
+  const [program = '', ...words] = [...wrapper, ...(await serverOf(context, sdk))];
   const env = { ...process.env, PYTHONPATH: join(import.meta.dirname, '../../../sdk/python') };
   const child = spawn(program, [...words, generation, socket, ...certificates], { env });
   onTestFinished(() => void child.kill());

@@ -27,6 +27,9 @@ export interface SdkOutcome {
   readonly text: string;
 }
 
+/** A wrapper with which a driver begins all its calls at once. The blocking SDKs have at most 2,000 threads for that. */
+export const AT_ONCE = ['env', 'CALLS_AT_ONCE=1'] as const;
+
 const ROOT = join(import.meta.dirname, '../../..');
 const run = promisify(execFile);
 
@@ -41,7 +44,10 @@ export async function callSdk(
   wrapper: readonly string[] = [],
 ): Promise<{ outcomes: SdkOutcome[]; stderr: string }> {
   const [program = '', ...words] = [...wrapper, ...(await driver(context, sdk))];
-  const running = run(program, words, { env: { ...process.env, PYTHONPATH: join(ROOT, 'sdk/python') } });
+  const running = run(program, words, {
+    env: { ...process.env, PYTHONPATH: join(ROOT, 'sdk/python') },
+    maxBuffer: Infinity,
+  });
   running.child.stdin?.end(JSON.stringify(calls));
   const { stdout, stderr } = await running;
   return { outcomes: JSON.parse(stdout), stderr };

@@ -9,7 +9,21 @@ fn main() -> Result<(), serde_json::Error> {
         Ok(text) => json!({ "code": "OK", "kmsCode": null, "text": text }),
         Err(error) => json!({ "code": error.code(), "kmsCode": error.kms_code(), "text": error.to_string() }),
     };
-    serde_json::to_writer(std::io::stdout(), &requests.iter().map(outcome).collect::<Vec<_>>())
+    let per_thread = requests.len().div_ceil(if std::env::var_os("CALLS_AT_ONCE").is_some() { 2000 } else { 1 });
+    let shares = requests.chunks(per_thread.max(1));
+    let start = &std::sync::Barrier::new(shares.len());
+    let outcomes: Vec<Value> = std::thread::scope(|scope| {
+        let threads: Vec<_> = shares
+            .map(|share| {
+                scope.spawn(move || {
+                    start.wait();
+                    share.iter().map(outcome).collect::<Vec<_>>()
+                })
+            })
+            .collect();
+        threads.into_iter().flat_map(|thread| thread.join().expect("no panic")).collect()
+    });
+    serde_json::to_writer(std::io::stdout(), &outcomes)
 }
 
 fn make(request: &Value) -> Result<String, Error> {
