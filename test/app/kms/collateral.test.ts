@@ -1,7 +1,7 @@
 import { mkdtempSync, readdirSync, renameSync, unlinkSync, utimesSync, writeFileSync } from 'node:fs';
 import { tmpdir } from 'node:os';
 import { join } from 'node:path';
-import { afterEach, describe, expect, it } from 'vitest';
+import { afterEach, describe, expect, it, onTestFinished, vi } from 'vitest';
 import { createCollateralSources } from '../../../src/app/collateral-sources.js';
 import type { KmsApp } from '../../../src/app/kms/kms.js';
 import { SILENT } from '../../../src/lib/log/log.js';
@@ -163,9 +163,11 @@ describe('a KMS and its collateral', () => {
 });
 
 describe('a file of collateral', () => {
-  it('is used as soon as it changes, unless it holds nothing better than before', async () => {
+  it('is used as soon as it changes, unless it holds nothing better, and serves nothing once it stays unusable', async () => {
     const collateralFile = join(mkdtempSync(join(tmpdir(), 'collateral-file-')), 'collateral.json');
     const state = { now: NOW };
+    const monotonic = vi.spyOn(performance, 'now').mockReturnValue(0);
+    onTestFinished(() => monotonic.mockRestore());
     writeFileSync(collateralFile, collateralJson(signedCollateral(NOW)));
     const places = {
       collateralFile,
@@ -195,6 +197,8 @@ describe('a file of collateral', () => {
     }
     unlinkSync(collateralFile);
     expect(await get()).toEqual(newer);
+    monotonic.mockReturnValue(2_000);
+    await expect(get()).rejects.toMatchObject({ code: 'COLLATERAL_UNAVAILABLE' });
     // Replaces the file by another one, as configuration management tools do.
     const newest = signedCollateral(NOW + 14_400);
     state.now += 7_200;
@@ -227,11 +231,13 @@ describe('recorded answers instead of a network', () => {
       const verified = await verifier.verify(decodeAttestation(vector(`evidence/${file}`)));
       variants.add(verified.variant);
     }
-    // A newer file is used without a restart; an invalid one is ignored.
+    // A newer file is used without a restart; an invalid one serves nothing.
     writeFileSync(collateralFile, '[');
     utimesSync(collateralFile, 1, 1);
     const gcp = decodeAttestation(vector('evidence/gcp-tdx.bin'));
-    expect(await verifier.verify(gcp)).toMatchObject({ variant: 'dstack-gcp-tdx' });
+    await expect
+      .poll(() => verifier.verify(gcp).catch((error: unknown) => error), { timeout: 10_000 })
+      .toMatchObject({ code: 'COLLATERAL_UNAVAILABLE' });
     writeFileSync(collateralFile, '[]');
     utimesSync(collateralFile, 2, 2);
     await expect(verifier.verify(gcp)).rejects.toMatchObject({ code: 'COLLATERAL_UNAVAILABLE' });

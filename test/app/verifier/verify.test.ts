@@ -274,6 +274,6 @@ it('accepts no GPU when the recorded answers cannot be read', async () => {
     accepted: false,
     undecided: true,
     code: 'COLLATERAL_UNAVAILABLE',
-    reason: expect.stringContaining('answers about GPUs cannot be read'),
+    reason: expect.stringMatching(/answers about GPUs cannot be read|collateral file cannot be used/),
   });
 });

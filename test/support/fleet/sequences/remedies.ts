@@ -54,7 +54,7 @@ export const REMEDIES: Readonly<Record<string, Remedy>> = {
     if (host.machines.get(subject)?.shift) await host.setClock(subject, 0);
     else state.shift = 0;
   },
-  'start-policy': ({ site }) => site.policies.start(),
+  'start-policy': ({ site: { policies } }) => (policies.isMountedAlone ? policies.mount('folder') : policies.start()),
   'merge-policy': ({ site }) => site.policies.merge(),
   async 'deliver-policy'({ site }) {
     site.policies.deliver();
@@ -78,7 +78,6 @@ export const REMEDIES: Readonly<Record<string, Remedy>> = {
     if (code === 'WARNING' && subject !== '') await acknowledgeLostLogs(site, subject);
     if (code === 'POLICY_MISTAKE' || (code === 'WARNING' && policies.kind === 'foreign')) removeHandMade(site);
     if (code === 'WARNING' && policies.certificateEndsSoon) policies.useCertificate('lasting');
-    if (code === 'WARNING' && policies.isMountedAlone) await policies.mount('folder');
   },
   'add-replicas': ({ site }) => site.addReplicas(1),
   'remove-replica': ({ site }, { subject }) => site.removeReplicas([subject]),
