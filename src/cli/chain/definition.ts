@@ -33,9 +33,9 @@ export function chainCommand(askFolder?: AskFolder): Command {
     )
     .addCommand(
       addRootEvidenceOptions(
-        addNewKeysOptions(
-          withAdditions(subcommand('register', 'print the transactions that add the missing entries')),
-        ).option('--activate', 'also make --root-epoch or --app-epoch the current one'),
+        addNewKeysOptions(withAdditions(subcommand('register', 'print the transactions that add the missing entries')))
+          .option('--activate', 'also make --root-epoch or --app-epoch the current one')
+          .option('--again', 'without --safe: schedule a change again that was cancelled or revoked in the timelock'),
       ),
     )
     .addCommand(

@@ -25,6 +25,7 @@ export interface ChainOptions extends RootEvidenceOptions, NewKeysOptions {
   readonly roots?: string;
   readonly evidenceUrl?: string;
   readonly activate?: boolean;
+  readonly again?: boolean;
   readonly safe?: string;
   readonly explain?: string;
   readonly json?: boolean;

@@ -38,7 +38,7 @@ export async function report(
   const { chainId } = plan.view.config;
   const planned = await transactionsOf(plan);
   const origin = { command: commandId(action, plan, options), block: plan.view.head.header.number };
-  if (action !== 'revoke') await heedVetoes(plan, planned, options.safe, origin.command);
+  if (action !== 'revoke') await heedVetoes(plan, planned, options, origin.command);
   const { waiting, isComplete } = await readWaiting(action, plan);
   const isBlind = await noteUnseen(plan, action === 'revoke' && planned.length > 0);
   const hasFailed = findings.some(({ status }) => status === 'failed');
@@ -116,13 +116,13 @@ function refusesApplications({ appId, osImage, rootEpoch }: ChainOptions): boole
 }
 
 /**
- * Somebody may have cancelled or revoked a change since the command was first run. Its files show that it is a
- * repetition, which must not schedule the change again.
+ * Somebody may have cancelled or revoked a change since the command was first run. A repetition must not schedule
+ * the change again, so a new request needs new files for the Safe, or else --again.
  */
 async function heedVetoes(
   plan: Plan,
   planned: readonly Transaction[],
-  safe: string | undefined,
+  { safe, again = false }: ChainOptions,
   command: Hex,
 ): Promise<void> {
   for (const { role, to, operation } of planned) {
@@ -138,7 +138,8 @@ async function heedVetoes(
         'REFUSED',
         `${fact}. Import none of its files. If you want the change all the same, give --safe another name`,
       );
-    plan.note('warning', 'timelock', `${fact}; ask why before you schedule it again`);
+    if (safe === undefined && !again) plan.note('failed', 'timelock', `${fact}; if you still want it, add --again`);
+    else plan.note('warning', 'timelock', `${fact}; ask why before you schedule it again`);
   }
 }
 

@@ -86,11 +86,11 @@ it("carries no old KMS into a new root's epoch, and warns of one after the activ
   await complete('revoke', revoked);
   await complete('register', { ...KMS, ...root(1) });
   expect((await run('register', listed)).roles).toEqual([]);
-  await complete('register', revoked);
+  await complete('register', { ...revoked, again: true });
   expect(await read(kms, KMS_IN, 1n, filled(8))).toBe(false);
   await complete('revoke', revoked);
   await complete('register', ACTIVATION);
-  for (const old of [listed, revoked])
+  for (const old of [listed, { ...revoked, again: true }])
     expect(await run('register', old)).toMatchObject({
       status: 0,
       output: expect.stringContaining('was allowed in an earlier root epoch. If those keys have LEAKED'),
@@ -98,7 +98,7 @@ it("carries no old KMS into a new root's epoch, and warns of one after the activ
   await complete('register', { ...listed, rootEpoch: 1 });
   // It has been in this epoch, so nothing is carried.
   await complete('revoke', listed);
-  await complete('register', listed);
+  await complete('register', { ...listed, again: true });
 });
 
 it('writes a new version to an app epoch whose advance waits, but no earlier version', async () => {

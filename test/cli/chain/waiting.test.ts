@@ -65,7 +65,11 @@ describe.each(['old', 'epochs'] as const)('%s contracts', (generation) => {
     // Under another name it is a new decision, and can be repeated.
     expect((await run('register', both, 'again')).output).toContain('ask why');
     expect((await propose('register', both, 'again')).roles).toEqual(['schedule', 'execute']);
-    expect((await run('register', { appId: APP_ID, composeHash: [COMPOSE] })).output).toContain('has REVOKED this');
+    const one = { appId: APP_ID, composeHash: [COMPOSE] };
+    const { output: refusal } = await run('register', one);
+    expect(refusal).toMatch(/failed .*has REVOKED this; if you still want it, add --again/);
+    expect(refusal).not.toContain('cast send');
+    expect((await run('register', { ...one, again: true })).output).toMatch(/has REVOKED this.*cast send/s);
   });
 
   it('calls no revocation complete whose cancellation was skipped', async () => {
