@@ -55,7 +55,7 @@ const PARTS: Readonly<Record<string, readonly Row[]>> = {
     },
     {
       codes: ['NO_MACHINE_TO_RESTORE'],
-      text: 'No replica has the keys, and a backup can be restored to no machine, since none pins the root.',
+      text: 'No replica has the keys, and a backup can be restored to no machine, since none pins the root and matches `fleet.toml`.',
     },
     {
       codes: ['REVISION_LOST'],
@@ -185,7 +185,11 @@ const PARTS: Readonly<Record<string, readonly Row[]>> = {
     },
     {
       codes: ['UNKNOWN_KMS'],
-      text: "The policy allows a KMS that this folder does not know. The subject is its measurement. No root is activated until you have a colleague's newer folder, revoke that KMS, or give `--without <measurement>`.",
+      text: "The policy allows a KMS that this folder does not know. The subject is its measurement. No machine is created and no root is activated until you have a colleague's newer folder, revoke that KMS, or give `--without <measurement>`.",
+    },
+    {
+      codes: ['UNKNOWN_ENTRY'],
+      text: "The policy has an entry, in force or queued, that this folder does not account for: a version of a named application, an OS image on which one can run, or on a chain a KMS device, a root or any waiting operation. Get a colleague's newer folder, take the entry back, or give `--without <hash>`.",
     },
     {
       codes: ['VALUE_FROM_BEFORE_LEAK'],
@@ -227,6 +231,10 @@ const PARTS: Readonly<Record<string, readonly Row[]>> = {
         'REVOKE_VERSIONS',
       ],
       text: 'Under a contract, [this change waits](docs/guides/on-chain-policy.md#with-a-fleet). Its `who` is `you`, `signers` or `chain`, and `until` is the time, if that is known. Under a third-party policy service, make the change yourself. `status` also gives the last two codes for a request of `allow` or `revoke` that the policy lacks.',
+    },
+    {
+      codes: ['VERSION_REVOKED'],
+      text: "The application's files are a version that somebody has revoked. If you want it back, repeat the command with `--again` and its name.",
     },
     {
       codes: ['CHANGE_CANCELLED'],

@@ -1,6 +1,8 @@
 // A set-up of dstack-node 0.7.0, made with its own guide, command, agent and KMS, and upgraded by the changelog.
 import { stringify as toToml } from 'smol-toml';
 import { afterAll, beforeAll, describe, expect, it } from 'vitest';
+import type { VersionRow } from '../../src/cli/fleet/apps/report.js';
+import { versionName } from '../../src/cli/fleet/apps/version-name.js';
 import { People } from '../support/cloud-guide/people.js';
 import { Cloud } from '../support/machine/cloud/cloud.js';
 import { CHECKOUT } from '../support/machine/laptop.js';
@@ -15,6 +17,9 @@ const [TAKE_OVER, ENCLAVES, REPLACE] = ['Take the folder over', 'Upgrade the enc
 const WEAKER_CHECK =
   's/^\\[core\\]/&\\nenforce_self_authorization = false/; s/^accept = \\[/&"no-self-authorization",/';
 const A_KEY = { key: expect.stringMatching(/^[0-9a-f]{64}$/) };
+
+const allowedNames = (versions: readonly VersionRow[]): string[] =>
+  versions.filter(({ state }) => state === 'allowed').map((row) => versionName(row.name, row));
 
 describe('a cloud set-up of dstack-node 0.7', () => {
   let cloud: Cloud;
@@ -33,10 +38,12 @@ describe('a cloud set-up of dstack-node 0.7', () => {
   const examples = (from: string, to: string) => blocksOf('CHANGELOG.md', from, to).flatMap(examplesOf);
   const status = async () => JSON.parse(await run('dstack fleet status --json 2>/dev/null || true'));
 
-  async function follow(from: string, to: string): Promise<string> {
+  async function follow(from: string, to: string, own: Record<string, string> = {}): Promise<string> {
     let all = '';
-    for (const { command } of examples(from, to))
+    for (const example of examples(from, to)) {
+      const command = example.command.replace(/\S+$/, (word) => own[word] ?? word);
       all += await (command.startsWith('dstack fleet') ? people.finish(command) : run(command));
+    }
     return all;
   }
 
@@ -92,17 +99,19 @@ describe('a cloud set-up of dstack-node 0.7', () => {
     expect(replicas).toMatchObject(
       ['kms-1', 'kms-2'].map((name) => ({ name, state: 'serving', release: expect.stringContaining('0.7.0') })),
     );
-    expect(versions).toMatchObject(['signer', 'web'].map((name) => ({ name, number: 1, state: 'allowed' })));
+    expect(versions).toMatchObject(['signer', 'web'].map((name) => ({ name, state: 'allowed' })));
     // The contracts of that guide let an application run on every platform.
     const anywhere = { code: 'WARNING', text: expect.stringContaining('on every platform') };
     expect(findings).toMatchObject([{ code: 'OUTDATED' }, { code: 'OUTDATED' }, anywhere, anywhere]);
   });
 
   it('upgrades the enclave under the old machines, and revokes its old version', async () => {
-    await follow(ENCLAVES, REPLACE);
+    const [oldSigner = ''] = allowedNames((await status()).versions);
+    await follow(ENCLAVES, REPLACE, { 'signer@1': oldSigner });
     expect(await presentKeys()).toEqual(keys);
     const { versions } = await status();
-    expect(versions.filter(({ name }: { name: string }) => name === 'signer')).toMatchObject([{ number: 2 }]);
+    expect(versions.filter(({ name }: { name: string }) => name === 'signer')).toMatchObject([{ state: 'allowed' }]);
+    expect(allowedNames(versions)).not.toContain(oldSigner);
   });
 
   it('gives the same keys from new machines, and a backup of the same root', async () => {
@@ -130,18 +139,19 @@ describe('a cloud set-up of dstack-node 0.7', () => {
   });
 
   it('rotates the root, and moves both applications to it', async () => {
+    const earlier = allowedNames((await status()).versions);
     await people.finish('dstack fleet rotate', /Then run `dstack fleet rotate --activate`/);
     const digest = await run(`skopeo inspect --format {{.Digest}} docker://${REGISTRY}/library/node:26-slim`);
     edit('web/docker-compose.yaml', 'node:24-slim', `node:26-slim@${digest}`);
     const [, build, pack, , restart] = examples(ENCLAVES, REPLACE).map(({ command }) => command);
     await run(`${build} && ${pack}`);
-    await people.finish('dstack fleet allow web signer --fresh-disk', /allows web@2, signer@3/);
+    await people.finish('dstack fleet allow web signer --fresh-disk', /allows web@\w+, signer@\w+/);
     const printed = await people.finish('dstack fleet rotate --activate');
     await run(`${/^ +(DSTACK_CLOUD_CONFIG=.* deploy)$/m.exec(printed)?.[1]} --delete && ${restart}`);
     const rotated = await presentKeys();
     expect(rotated).toEqual([A_KEY, A_KEY]);
     for (const key of keys) expect(rotated).not.toContainEqual(key);
-    await people.finish('dstack fleet revoke web@1 signer@2');
+    await people.finish(`dstack fleet revoke ${earlier.join(' ')}`);
     expect(await run('dstack fleet status')).toContain('No problem was found.');
   });
 });

@@ -1,8 +1,9 @@
+import { readdirSync } from 'node:fs';
 import { join } from 'node:path';
 import { expect, it, onTestFinished } from 'vitest';
 import { readFleetFile } from '../../src/cli/shared/fleet-file/fleet-file.js';
 import { homeFolder } from '../support/bin/dev.js';
-import { follow } from '../support/page.js';
+import { follow, type Shell } from '../support/page.js';
 
 it('whoever practises the pages has a sound fleet with a backup, and allows and revokes an application', async () => {
   const home = homeFolder();
@@ -22,5 +23,19 @@ it('whoever practises the pages has a sound fleet with a backup, and allows and 
       });
   };
   onTestFinished(await follow('docs/guides/run-a-kms.md', { folder: home, env: { HOME: home }, own, before }));
-  onTestFinished(await follow('docs/guides/policy.md', { folder: join(home, '.dstack-fleet'), env: { HOME: home } }));
+  const folder = join(home, '.dstack-fleet');
+  const checkStatus = async (command: string, shell: Shell): Promise<void> => {
+    if (command.startsWith('dstack fleet revoke'))
+      expect((await shell.run('dstack fleet status')).output).not.toContain('does not account for');
+  };
+  const version = (): string =>
+    `web@${readdirSync(join(folder, 'apps/web')).find((name) => /^[0-9a-f]{12}$/.test(name))}`;
+  onTestFinished(
+    await follow('docs/guides/policy.md', {
+      folder,
+      env: { HOME: home },
+      own: { 'web@<hash>': version },
+      before: checkStatus,
+    }),
+  );
 }, 180_000);

@@ -4,7 +4,7 @@ import { createHash, X509Certificate } from 'node:crypto';
 import { connect } from 'node:net';
 import { Code, createClient } from '@connectrpc/connect';
 import { createGrpcTransport } from '@connectrpc/connect-node';
-import { afterAll, beforeAll, describe, expect, it } from 'vitest';
+import { afterAll, beforeAll, describe, expect, it, onTestFinished } from 'vitest';
 import { GuestAgent } from '../../gen/dstack/guestagent/v1/guest_agent_pb.js';
 import { hex } from '../../src/lib/encoding/hex.js';
 import { A_KEY, GUIDE, HOLDERS, Operator } from '../support/cloud-guide/operator.js';
@@ -25,7 +25,7 @@ const pick = process.env['FLEET_SEED'] === undefined ? null : drawFrom(Number(pr
 let operator: Operator;
 let invariants: Invariants;
 /** The running version of the workload, its key, and the epoch of that key's root. */
-let [version, key, rootEpoch] = [2, '', 0];
+let [version, key, rootEpoch] = ['', '', 0];
 beforeAll(async () => {
   operator = await Operator.start();
   invariants = new Invariants(operator);
@@ -60,12 +60,29 @@ it('the set-up takes no delay, and ends with a backup that each holder can open'
   await operator.prepare();
   const { status, text } = await operator.people.once('C_KEY=mistyped dstack fleet apply');
   expect([status, text]).toEqual([1, expect.stringMatching(/no machine is described.*no vote from.*c\.example\.com/s)]);
+  // A machine without keys follows a correction of the file, even once it is deployed.
+  operator.edit('fleet.toml', 'us-central1-a', 'us-central1-f');
+  await fleet('apply', /Deployed kms-1/);
+  operator.edit('fleet.toml', 'us-central1-f', 'us-central1-a');
   await operator.within(0, () => operator.follow('Set the fleet up', 'Run a workload'));
+  expect(operator.cloud.google.instance('kms-1').placement.zone).toBe('us-central1-a');
   for (const holder of HOLDERS)
     await run(`dstack kms verify-backup $(ls backups/*/backup.json | tail -1) --identity ~/${holder}.key \\
       --expected-root $(jq -r .k256_pubkey roots/0.json)`);
   expect(await fleet('apply')).not.toMatch(/Running|Change|Deploy/);
   expect(await run('grep -rlF -e $A_KEY -e $B_KEY -e $C_KEY . || true')).toBe('');
+  expect(await run("gcloud storage objects list gs://ours-dstack --format='value(name)'")).not.toContain('-shared');
+});
+
+it('an outage of a zone is not taken for the loss of its machine', async () => {
+  const { unreachableZones } = operator.cloud.google;
+  unreachableZones.add('us-central1-a');
+  onTestFinished(() => unreachableZones.clear());
+  for (const command of ['apply', 'status']) {
+    const { status, text } = await operator.people.once(`dstack fleet ${command}`);
+    expect([status, text]).toEqual([3, expect.stringContaining('us-central1-a is unreachable')]);
+  }
+  await operator.run('dstack fleet apply --without kms-1');
 });
 
 it("the first version takes no delay, brings the file's delay, and gets no key on a stranger's host", async () => {
@@ -79,14 +96,16 @@ it("the first version takes no delay, brings the file's delay, and gets no key o
 });
 
 it('an upgrade keeps the key, and it and the revocation take one delay each', async () => {
-  const first = await Thief.steal(operator, 'kms-1', 1);
+  const [old = ''] = operator.versions;
+  const first = await Thief.steal(operator, 'kms-1', old);
   expect(await first.askAsWorkload('kms-1')).toHaveProperty('k256_key');
   const file = 'web/docker-compose.yaml';
   operator.edit(file, '/var/run/dstack.sock:/run/dstack/dstack.sock', 'dstack:/run/dstack:ro');
   operator.append(file, operator.excerpt('Upgrade the workload', 'yaml'));
   await operator.within(2, () => operator.follow('Upgrade the workload', 'Run an enclave'));
   await expectWorkloadToShowKey();
-  expect(await operator.bootErrorOf(1)).toContain('Compose hash not allowed');
+  expect(await operator.bootErrorOf(old)).toContain('Compose hash not allowed');
+  version = String(operator.versions.at(-1));
   invariants.revoked.push(first);
 });
 
@@ -178,7 +197,7 @@ async function cancel(): Promise<void> {
   await operator.cancelChange();
   await operator.cloud.chain.passDelay();
   expect(await fleet('apply')).not.toContain('Change ');
-  expect(await operator.bootErrorOf(Number(/allow web@(\d+)/.exec(asked)?.[1]))).toContain('Compose hash not allowed');
+  expect(await operator.bootErrorOf(String(/allow web@(\w+)/.exec(asked)?.[1]))).toContain('Compose hash not allowed');
 }
 
 async function changeFirmware(): Promise<void> {

@@ -11,6 +11,7 @@ const PROBES = {
   iconv: '--version',
   h2load: '--version',
   haproxy: '-v',
+  git: '--version',
   jq: '--version',
   // LibreSSL and OpenSSL 1 lack this option, and others that the tests use.
   openssl: 'list -providers',

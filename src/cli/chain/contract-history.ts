@@ -61,6 +61,14 @@ export async function readHistory(head: Block, reader: EventReader, address: Hex
   return { changes: events.flatMap(changesIn), deployments, applications, rootEpochs, gap };
 }
 
+/** The last removal of each entry that was allowed once, and that no epoch lists any more. */
+export function removedEntries({ changes }: ContractHistory): PastChange[] {
+  return [...Map.groupBy(changes, ({ list, value }) => `${list.option} ${value}`).values()].flatMap((own) => {
+    const isListed = new Map(own.map(({ epoch, adds }) => [epoch, adds])).values().some(Boolean);
+    return isListed || !own.some(({ adds }) => adds) ? [] : own.slice(-1);
+  });
+}
+
 /** The owner and the entries with which the factory made an application. @throws PolicyError */
 export async function readCreation(
   reader: EventReader,

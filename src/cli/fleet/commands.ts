@@ -40,7 +40,7 @@ import { takeOver } from './takeover/take-over.js';
 export interface FleetOptions extends NewKeysOptions {
   readonly file: string;
   readonly without: readonly string[];
-  readonly again?: readonly number[];
+  readonly again?: readonly (number | string)[];
 }
 
 export interface RotateOptions extends FleetOptions {
@@ -131,22 +131,23 @@ function unlessLeakIsOpen(procedure: Procedure): Procedure {
   };
 }
 
-/** Reads fleet.toml, and sorts the values of --without into names of replicas, measurements of other KMSs, application ids and the policy. */
+/** Reads fleet.toml, and sorts the values of --without into names of replicas, hashes, application ids and the policy. */
 function runOf({ file, without: given, again = [], ...newKeys }: FleetOptions, say: Run['say']): Run {
-  const isMeasurement = (text: string): boolean => /^[0-9a-f]{64}$/.test(text);
+  const isHash = (text: string): boolean => /^[0-9a-f]{64}$/.test(text);
   const fleet = readFleetFile(file);
   const names = new Set([...fleet.replicas, ...readMachines(fleet)].map(({ name }) => name));
   const idOf = (text: string): string => (names.has(text) ? text : (readApps(fleet).get(text)?.id ?? text));
-  const withoutValues = given.map(idOf);
+  const withoutValues = given.map((text) => idOf(text.replace(/^0x(?=[0-9a-f]{64}$)/, '')));
   const isAppId = (text: string): boolean => /^[0-9a-f]{40}$/.test(text) && !names.has(text);
   const isPolicy = (text: string): boolean => text === POLICY && !names.has(text);
-  const without = withoutValues.filter((text) => !isMeasurement(text) && !isAppId(text) && !isPolicy(text));
+  const without = withoutValues.filter((text) => !isHash(text) && !isAppId(text) && !isPolicy(text));
   const run: Run = {
     fleet,
     without,
-    again,
+    again: again.filter((one) => typeof one === 'number'),
+    againVersions: again.filter((one) => typeof one === 'string'),
     newKeys,
-    otherKmss: withoutValues.filter(isMeasurement),
+    acknowledged: withoutValues.filter(isHash),
     withoutApps: withoutValues.filter(isAppId),
     withoutPolicy: withoutValues.some(isPolicy),
     say: (line) => say(printable(withRemedies(line))),

@@ -46,7 +46,7 @@ export function fleetCommand(): Command {
     )
     .addCommand(
       subcommand('revoke', 'revoke versions of applications')
-        .argument('<version...>', 'such as web@1, or web for all its versions')
+        .argument('<version...>', 'such as web@5d41c7a09be3, or web for all its versions')
         .addOption(againOption()),
     )
     .addCommand(subcommand('backup', 'save the roots for their holders, with policy, settings and audit logs'))
@@ -55,9 +55,13 @@ export function fleetCommand(): Command {
 }
 
 function againOption(): Option {
-  return new Option('--again <number>', 'propose this cancelled change to the chain again; may be repeated').argParser(
-    (text: string, earlier: readonly number[] = []) => [...earlier, epochArgument(text)],
-  );
+  return new Option(
+    '--again <change>',
+    'propose the cancelled change with this number again, or allow this revoked version again; may be repeated',
+  ).argParser((text: string, earlier: readonly (number | string)[] = []) => [
+    ...earlier,
+    text.includes('@') ? text : epochArgument(text),
+  ]);
 }
 
 function recoverCommand(): Command {
@@ -87,7 +91,7 @@ function subcommand(name: 'status' | 'apply' | 'allow' | 'revoke' | 'backup' | '
     .option('-f, --file <file>', 'the description of the fleet', 'fleet.toml')
     .option(
       '--without <name>',
-      "go on without a replica that is down or lost. With a measurement in place of a name, go on although the policy allows that KMS, which is not of this fleet. With an application's name or id, go on although new replicas refuse a platform of it, or although its versions outlast a leak. With `policy`, go on although the command cannot check the policy, since you do that; may be repeated",
+      "go on without a replica that is down or lost. With a hash in place of a name, go on although the policy has that KMS, version, OS image, device or waiting operation, which is not of this folder. With an application's name or id, go on although new replicas refuse a platform of it, or although its versions outlast a leak. With `policy`, go on although the command cannot check the policy, since you do that; may be repeated",
       several,
       [],
     )

@@ -9,14 +9,16 @@ export interface Run {
   readonly fleet: FleetFile;
   /** Names of the replicas that are neither asked nor waited for. */
   readonly without: readonly string[];
-  /** Measurements of the KMSs that the policy allows outside this fleet, as the operator has acknowledged them. */
-  readonly otherKmss?: readonly string[];
+  /** The hashes of the policy's entries and operations that are not of this folder, as the operator has acknowledged them. */
+  readonly acknowledged?: readonly string[];
   /** Ids of the applications that new replicas may refuse where they have been served. */
   readonly withoutApps?: readonly string[];
   /** True if the operator checks a policy that the commands cannot read. */
   readonly withoutPolicy?: boolean;
   /** The numbers of cancelled changes that the operator asks for again. */
   readonly again?: readonly number[];
+  /** The names of revoked versions that the operator asks for again. */
+  readonly againVersions?: readonly string[];
   /** What the operator has said about the disks and secrets of applications that get new keys. */
   readonly newKeys?: NewKeysOptions;
   /** Announces a step before it is taken. */

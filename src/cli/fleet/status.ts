@@ -5,6 +5,7 @@ import { table } from '../table.js';
 import { WORKING_FLEET_FACTS, writeServedRootCa } from './state/demand.js';
 import { about, factOf, type Finding, finding, linesOf, sentencesOf } from './finding.js';
 import { appFindings, undeployedFindings, type VersionRow, versionRows } from './apps/report.js';
+import { versionName } from './apps/version-name.js';
 import { platformFindings } from './planner/look-ahead.js';
 import { judge } from './judge/judge.js';
 import { isFolderBehindPolicy } from './judge/policy.js';
@@ -14,6 +15,7 @@ import { withPastLeaks } from './leak/leaked-apps.js';
 import { isReplacingRoot } from './leak/open-leak.js';
 import { publishedKeyFindings } from './leak/published-keys.js';
 import { chainFindings } from './policy/chain-findings.js';
+import { unknownEntries } from './policy/unknown-entries.js';
 import { observe, type Picture, withDetails } from './state/picture.js';
 import { problemLines } from './judge/problem-lines.js';
 import { answersOnAdminPort, newestHeldRootEpoch, type Replica, serves } from './state/replicas.js';
@@ -28,6 +30,7 @@ export async function status(run: Run): Promise<CommandResult> {
     ...judge(await withPastLeaks(run, picture)),
     ...(await logGaps(run.fleet)),
     ...ofChain,
+    ...(await unknownEntries(run, picture, view)),
     ...appFindings(run, view, picture.firstSafeEpoch),
     ...undeployedFindings(run, view, picture),
     ...(await publishedKeyFindings(picture)),
@@ -131,14 +134,13 @@ function tableOf(rows: readonly ReturnType<typeof rowOf>[]): readonly string[] {
 }
 
 function versionLines(versions: readonly VersionRow[]): string[] {
-  const rows = versions.map(({ name, number, state, rootEpoch, composeHash, appId }) => [
-    `${name}@${number ?? '?'}`,
+  const rows = versions.map(({ name, state, rootEpoch, composeHash, appId }) => [
+    versionName(name, { composeHash }),
     state,
     String(rootEpoch ?? '-'),
-    composeHash.slice(0, 12),
     appId,
   ]);
-  return rows.length === 0 ? [] : [...table([['version', 'state', 'root', 'hash', 'application id'], ...rows]), ''];
+  return rows.length === 0 ? [] : [...table([['version', 'state', 'root', 'application id'], ...rows]), ''];
 }
 
 /** One replica's row in the table and in the JSON. A value that the replica has not shown is null. */

@@ -3,6 +3,8 @@ import { generateX25519Identity, identityToRecipient } from 'age-encryption';
 import { stringify as toToml } from 'smol-toml';
 import { expect } from 'vitest';
 import { CANCEL, idOf } from '../../../src/cli/chain/timelock.js';
+import { shortHash } from '../../../src/cli/fleet/apps/version-name.js';
+import { readApps } from '../../../src/cli/fleet/folder/apps.js';
 import { readChanges } from '../../../src/cli/fleet/folder/changes.js';
 import { proposalOf } from '../../../src/cli/fleet/policy/chain-fates.js';
 import { contractFunction } from '../../../src/kms/policy/chain/abi.js';
@@ -59,7 +61,10 @@ export class Operator {
     const { language, mark, text } = block;
     if (language !== 'console' && mark !== '') this.cloud.write(`cloud/${mark}`, this.replaced(text));
     let all = '';
-    for (const { command, output } of mark === 'machine' ? examplesOf(block) : []) {
+    for (const { command: shown, output } of mark === 'machine' ? examplesOf(block) : []) {
+      const command = shown
+        .replaceAll('<hash>', String(this.versions.at(-1)))
+        .replaceAll('<old hash>', String(this.versions.at(-2)));
       const printed = await (command.startsWith('dstack fleet') ? this.people.finish(command) : this.run(command));
       if (output !== '') expect(`${printed}\n`, command).toMatch(patternOf(this.replaced(output)));
       if (/ deploy\b/.test(command)) this.cloud.google.point('web', 'web');
@@ -110,6 +115,12 @@ export class Operator {
     this.edit(file, /$/, `\n${text}`);
   }
 
+  /** The hashes of the workload's versions as their names have them, the oldest first. */
+  get versions(): string[] {
+    const web = readApps({ directory: this.cloud.laptop.path(`${USER.home}/cloud`) }).get('web');
+    return (web?.versions ?? []).map(({ composeHash }) => shortHash(composeHash));
+  }
+
   get replicas(): readonly [string, string] {
     return [`kms-${this.#firstReplica}`, `kms-${this.#firstReplica + 1}`];
   }
@@ -131,15 +142,15 @@ export class Operator {
   }
 
   /** Runs the deployment that a command has printed, over the machine of the version before. Returns its version. */
-  async deploy(printed: string): Promise<number> {
-    const [, command, version] = /^ +(DSTACK_CLOUD_CONFIG=.*\/(\d+) deploy)$/m.exec(printed) ?? [];
+  async deploy(printed: string): Promise<string> {
+    const [, command, version] = /^ +(DSTACK_CLOUD_CONFIG=.*\/(\w+) deploy)$/m.exec(printed) ?? [];
     await this.run(`${command} --delete`);
     this.cloud.google.point('web', 'web');
-    return Number(version);
+    return String(version);
   }
 
   /** Boots a version of the workload beside the running one. Returns the error of that boot. */
-  async bootErrorOf(version: number): Promise<string> {
+  async bootErrorOf(version: string): Promise<string> {
     const folder = `apps/web/${version}`;
     await this.run(`rm -rf other && cp -r ${folder} other && jq '.gcp_config.instance_name = "other"' ${folder}/app.json >other/app.json &&
       DSTACK_CLOUD_CONFIG=${folder}/dstack-cloud.json dstack-cloud -C other deploy --delete`);

@@ -10,7 +10,7 @@ export class Thief {
     this.#loot = loot;
   }
 
-  static async steal(operator: Operator, kms: string, version: number): Promise<Thief> {
+  static async steal(operator: Operator, kms: string, version: string): Promise<Thief> {
     const { cloud } = operator;
     const loot = `loot-${version}`;
     await cloud.stealKeys(kms, loot);

@@ -57,7 +57,7 @@ export async function startFleetOnChain() {
       result = await operator.start(command);
     }
     expect(result.status, result.text).toBe(0);
-    return result.text;
+    return workloads.numbered(result.text);
   }
   return {
     finish,
@@ -76,7 +76,7 @@ export async function startFleetOnChain() {
       prepare(cwd);
       const { promise, resolve } = Promise.withResolvers<{ status: number; text: string }>();
       execFile(process.execPath, [DSTACK, 'chain', 'check', '--explain', file], { cwd }, (error, out, err) =>
-        resolve({ status: Number(error?.code ?? 0), text: out + err }),
+        resolve({ status: Number(error?.code ?? 0), text: workloads.numbered(out + err) }),
       );
       return promise.finally(() => rmSync(cwd, { recursive: true }));
     },

@@ -93,7 +93,7 @@ export function pictureOf(replicas: Replica[], more: Partial<Picture> = {}): Pic
     damagedBackups: [],
     rootsInLastBackup: ['00'],
     machinesInLastBackup: null,
-    otherKmss: [],
+    acknowledged: [],
     unreadDatabase: null,
     isDatabaseEmpty: false,
     newerCopy: null,

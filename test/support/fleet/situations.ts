@@ -18,13 +18,16 @@ export const [A, B] = [serving('a'), serving('b')];
 export const entryOf = (name: string): ReplicaEntry => ({ name, url: '', admin: '', isAdopted: false, shape: {} });
 export const waitOf = (code: Code, subject = ''): Wait => ({ ...finding(code, subject, ''), who: 'signers' });
 const FACTS = { osImage: null, device: null, firstPlatforms: null };
-export const VERSION = { kind: 'allow-version', name: 'web', number: 1 } as Edit;
+export const VERSION = { kind: 'allow-version', name: 'web', composeHash: 'ab' } as Edit;
 
 export const policyOf = (measurements: readonly string[], keys = ['00']): PolicyView => ({
   roots: { current: 0, keys },
   kmss: measurements.map((measurement) => ({ measurement, isInForce: true })),
   changes: [],
   versions: new Map(),
+  osImages: [],
+  kmsDevices: [],
+  foreignOperations: [],
   hasApplications: false,
   doubts: [],
   isComplete: true,
@@ -48,6 +51,10 @@ export function situationOf(
     hasAdoptedEntry: false,
     without: [],
     changedKeys: [],
+    differing: [],
+    discarded: [],
+    unanswered: [],
+    leakMarks: [],
     machines: replicas,
     described,
     replicas,
@@ -74,7 +81,7 @@ export function situationOf(
   };
 }
 
-const CHECKS = ['prepare', 'check-lockouts', 'identify', 'check-names', 'confirm'];
+const CHECKS = ['prepare', 'check-folder', 'check-lockouts', 'identify', 'check-names', 'confirm'];
 
 function inWords(step: Step): string {
   if (step.step === 'change')

@@ -1,9 +1,12 @@
-// The workloads that a practice fleet names in tables [app.<name>], and the keys that they get when they boot.
+// The workloads that a practice fleet names in tables [app.<name>], and the keys that they get when they boot. Their
+// hashes differ from run to run, so a test writes web#2 for the second version in the folder's records.
 import { appendFileSync, mkdirSync, readFileSync, writeFileSync } from 'node:fs';
 import { join } from 'node:path';
 import { expect } from 'vitest';
 import { attestedPair, machineOf } from '../../../src/cli/dev/clients.js';
 import type { Application } from '../../../src/cli/dev/workspace.js';
+import { versionName } from '../../../src/cli/fleet/apps/version-name.js';
+import { readApps } from '../../../src/cli/fleet/folder/apps.js';
 import { sha256 } from '../../../src/lib/crypto/sha256.js';
 import { hex } from '../../../src/lib/encoding/hex.js';
 import { type ClientIdentity, TlsClient } from '../tls-client.js';
@@ -37,9 +40,35 @@ export class Workloads {
     writeFileSync(join(this.#directory, name, 'docker-compose.yaml'), text);
   }
 
-  /** What a guest measures that is deployed from the files of a version such as web@1. */
+  /** Puts the name of each version in the place of its number. */
+  named(text: string): string {
+    return this.#names().reduce((all, [number, name]) => all.replaceAll(new RegExp(`${number}\\b`, 'g'), name), text);
+  }
+
+  /** The reverse of `named`. */
+  numbered(text: string): string {
+    return this.#names().reduce((all, [number, name]) => all.replaceAll(name, number), text);
+  }
+
+  #names(): [number: string, name: string][] {
+    return [...readApps({ directory: this.#directory })].flatMap(([app, { versions }]) =>
+      versions.map((version, at): [string, string] => [`${app}#${at + 1}`, versionName(app, version)]),
+    );
+  }
+
+  /** Runs `dstack fleet …` with numbers for names, in the command and in its output. */
+  async run(command: string, expected = 0): Promise<string> {
+    return this.numbered(await this.#operator.run(this.named(command), expected));
+  }
+
+  /** Relative to the fleet's folder. */
+  folderOf(version: string): string {
+    return join('apps', ...this.named(version).split('@'));
+  }
+
+  /** What a guest measures that is deployed from the files of a version such as web#1. */
   identityOf(version: string): Application {
-    const read = (file: string): Buffer => readFileSync(join(this.#directory, 'apps', ...version.split('@'), file));
+    const read = (file: string): Buffer => readFileSync(join(this.#directory, this.folderOf(version), file));
     const { appId } = JSON.parse(read('expect.json').toString()) as { appId: string };
     return { appId: appId.replace(/^0x/, ''), composeHash: hex(sha256(read('app-compose.json'))) };
   }

@@ -1,5 +1,6 @@
 // `dstack fleet allow`. It is the only command that asks for a version.
 import { CommandError } from '../../../lib/errors/command-error.js';
+import { pastOfApp, type PolicyPast, readPast } from '../../policy/past.js';
 import type { AppEntry } from '../../shared/fleet-file/entries.js';
 import { kmsUrlsOf } from '../../shared/fleet-file/cloud-file.js';
 import { newestServed } from '../../shared/fleet-folder/roots.js';
@@ -12,9 +13,12 @@ import { recordsOf } from '../../shared/fleet-folder/records.js';
 import { converge } from '../planner/converge.js';
 import { RULES } from '../planner/rules.js';
 import { readPolicy } from '../policy/change-policy.js';
-import { refused, type Run } from '../run.js';
+import { type PolicyView, versionsOf } from '../policy/policy.js';
+import { unknownVersions } from '../policy/unknown-entries.js';
+import { refused, type Run, warn } from '../run.js';
 import { demandBootUnderNewRoot } from './next-versions.js';
 import { allowancesDue, creationsDue, lastChangeNumber } from './requests.js';
+import { versionName } from './version-name.js';
 import { type Pinned, presentVersion, rootToPin, writeEnclaveSettings } from './versions.js';
 
 export async function allow(run: Run, names: readonly string[]): Promise<readonly string[]> {
@@ -34,7 +38,7 @@ export async function allow(run: Run, names: readonly string[]): Promise<readonl
   if (creationsDue(fleet).length > 0) await converge(run, RULES.createApps);
   await writeEnclaveSettings(run);
   const asked = await requestAll(run, entries, pinned);
-  const labels = asked.map(([{ name }, { number }]) => `${name}@${number}`).join(', ');
+  const labels = asked.map(([{ name }, version]) => versionName(name, version)).join(', ');
   const current = (await readPolicy(run))?.roots?.current ?? newestServed(fleet);
   if (pinned.epoch > current) {
     const command = `${isInLeak ? AFTER_LEAK : 'dstack fleet rotate'} --activate`;
@@ -59,7 +63,10 @@ function entryNamed({ fleet }: Run, name: string): AppEntry {
 async function requestAll(run: Run, entries: readonly AppEntry[], pinned: Pinned): Promise<[AppEntry, Version][]> {
   const { fleet } = run;
   const [apps, after] = [new Map(readApps(fleet)), lastChangeNumber(fleet)];
-  const due = new Set(allowancesDue(run, pinned.epoch).map(({ name, number }) => `${name}@${number}`));
+  const due = new Set(allowancesDue(run, pinned.epoch).map((edit) => versionName(edit.name, edit)));
+  const view = await readPolicy(run, true);
+  let past: Promise<PolicyPast | null> | undefined;
+  const pastOf = (): Promise<PolicyPast | null> => (past ??= readPast(fleet.policy));
   const asked: [AppEntry, Version][] = [];
   try {
     for (const entry of entries) {
@@ -69,11 +76,13 @@ async function requestAll(run: Run, entries: readonly AppEntry[], pinned: Pinned
       const present = await presentVersion(run, entry, app, pinned, apps);
       assertNotBeingRevoked(entry, app, present);
       // A repeated command must not propose again what the signers have just cancelled.
-      const isDue = due.has(`${name}@${present.number}`);
+      const isDue = due.has(versionName(name, present));
+      if (!isDue && (await wasRevoked(run, app, present, view, pastOf))) demandAskedAgain(run, entry, present);
       if (!isDue && entry.kind !== 'enclave') await demandBootUnderNewRoot(run, entry, app, present);
       const version: Version = isDue ? present : { ...present, request: { to: 'allow', after } };
-      const versions = [...app.versions.filter(({ number }) => number !== version.number), version];
-      apps.set(name, { ...app, versions: versions.toSorted((a, b) => a.number - b.number) });
+      const changed = withVersion(app, version);
+      apps.set(name, changed);
+      for (const found of unknownVersions(run, name, changed, view)) if (found.code !== 'NOTE') warn(run, found);
       asked.push([entry, version]);
     }
   } finally {
@@ -82,18 +91,51 @@ async function requestAll(run: Run, entries: readonly AppEntry[], pinned: Pinned
   return asked;
 }
 
+function withVersion(app: App, version: Version): App {
+  const { versions, revocation } = app;
+  const at = versions.findIndex(({ composeHash }) => composeHash === version.composeHash);
+  if (at >= 0) return { ...app, versions: versions.with(at, version) };
+  const kept = [...(revocation?.kept ?? []), version.composeHash];
+  return { ...app, versions: [...versions, version], revocation: revocation && { ...revocation, kept } };
+}
+
 function assertNotBeingRevoked({ name, file }: AppEntry, app: App, version: Version): void {
-  if (version.request?.to === 'revoke' || version.number <= (app.revocation?.upTo ?? 0))
-    throw refused(`${name}@${version.number} is being revoked. Let \`${APPLY}\` finish that first, or change ${file}`);
+  const isSame = ({ composeHash }: Pick<Version, 'composeHash'>): boolean => composeHash === version.composeHash;
+  const isAmongAll = app.versions.some(isSame) && app.revocation?.kept.includes(version.composeHash) === false;
+  if (version.request?.to === 'revoke' || isAmongAll || app.otherRevocations.some(isSame))
+    throw refused(
+      `${versionName(name, version)} is being revoked. Let \`${APPLY}\` finish that first, or change ${file}`,
+    );
+}
+
+/** A colleague may have revoked it, so the policy is asked. Only a policy file has no history. */
+async function wasRevoked(
+  { fleet }: Run,
+  { id }: App,
+  { composeHash, wasAllowed, isRevoked = false }: Version,
+  view: PolicyView | null,
+  pastOf: () => Promise<PolicyPast | null>,
+): Promise<boolean> {
+  const { listed, removed } = versionsOf(view, id);
+  if (listed.includes(composeHash)) return false;
+  if (isRevoked || removed.includes(composeHash)) return true;
+  if (fleet.policy === null) return false;
+  return wasAllowed || pastOfApp(await pastOf(), id).versions.has(composeHash);
+}
+
+function demandAskedAgain({ againVersions = [] }: Run, { name, file }: AppEntry, version: Version): void {
+  const label = versionName(name, version);
+  if (againVersions.includes(label)) return;
+  throw stoppedAt(
+    'VERSION_REVOKED',
+    name,
+    `${file} is ${label}, which was revoked. Change that file. If you want this version back, repeat this command with --again ${label}`,
+  );
 }
 
 /** Says how a version that is allowed gets to run. */
-export function deploymentLines(
-  { fleet }: Run,
-  { name, kind, file }: AppEntry,
-  { number }: Pick<Version, 'number'>,
-): string[] {
-  const [label, folder] = [`${name}@${number}`, versionFolder(fleet, name, number)];
+export function deploymentLines({ fleet }: Run, { name, kind, file }: AppEntry, version: Version): string[] {
+  const [label, folder] = [versionName(name, version), versionFolder(fleet, name, version)];
   if (kind === 'enclave') return [`Run ${label} from ${file}.`];
   if (fleet.gcp === null)
     return [`Deploy ${label} from ${folder}, with the KMS addresses ${kmsUrlsOf(fleet).join(', ')}.`];

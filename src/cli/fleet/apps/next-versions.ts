@@ -7,8 +7,10 @@ import { bootsOnOldDisk, CANNOT_CONVERT, SEE_DISKS } from '../../shared/project/
 import { finding, PersonMustAct, stoppedAt } from '../finding.js';
 import { type App, appFolder, readApps, readManifestOf, type Version } from '../folder/apps.js';
 import { readPolicy } from '../policy/change-policy.js';
+import { versionsOf } from '../policy/policy.js';
 import { policyOf } from '../policy/store-contents.js';
 import type { Run } from '../run.js';
+import { versionName } from './version-name.js';
 
 /** The newest root that the application's machines may have booted under; undefined if it has never had a version. */
 async function rootInUse({ fleet }: Run, { id: statedId }: AppEntry, app: App): Promise<number | undefined> {
@@ -29,8 +31,8 @@ export async function demandBootUnderNewRoot(run: Run, entry: AppEntry, app: App
   // Leaving a leaked root is no planned rotation.
   const { firstSafeEpoch, leak } = recordsOf(fleet);
   if (from < Math.max(firstSafeEpoch, leak?.rootEpoch ?? 0)) return;
-  const moves = `${entry.name}@${version.number} pins root epoch ${version.rootEpoch}`;
-  const file = readManifestOf(fleet, entry.name, version.number);
+  const moves = `${versionName(entry.name, version)} pins root epoch ${version.rootEpoch}`;
+  const file = readManifestOf(fleet, entry.name, version);
   if (newKeys?.freshDisk === true || (file !== null && bootsOnOldDisk(parseAppCompose(file))))
     return say(
       `Note: ${moves}. Once it is allowed, a machine of ${entry.name} boots only with that version, and with secrets that are sealed again.`,
@@ -51,7 +53,7 @@ export async function demandNextVersions(run: Run, epoch: number): Promise<void>
   const view = lacking.length === 0 ? null : await readPolicy(run, true);
   if (view === null || view.canStay || view.roots?.current === epoch) return;
   const findings = lacking
-    .filter(([, { id }]) => view.versions.get(id)?.length)
+    .filter(([, { id }]) => versionsOf(view, id).listed.length > 0)
     .map(([name, { id }]) => {
       // An enclave's agent asks for the root of its pin, which an open epoch still serves.
       const isEnclave = fleet.apps.some((one) => one.name === name && one.kind === 'enclave');

@@ -1,43 +1,36 @@
 // The applications and their versions by name, for `dstack fleet status`.
 import { APPLY, type Finding, finding, POLICY } from '../finding.js';
 import { namesAppsOnChain } from '../policy/by-hand.js';
-import { readApps, type Version } from '../folder/apps.js';
-import type { PolicyView } from '../policy/policy.js';
+import { readApps } from '../folder/apps.js';
+import { type PolicyView, versionsOf } from '../policy/policy.js';
 import type { Run } from '../run.js';
 import type { Picture } from '../state/picture.js';
 import { allowancesDue, creationsDue, revocationsDue } from './requests.js';
+import { versionName } from './version-name.js';
 import { inWords } from '../policy/change.js';
 
 export interface VersionRow {
   readonly name: string;
+  readonly state: 'allowed' | 'queued' | 'not allowed' | 'unknown';
   /** null for a version that the policy has got from elsewhere. */
-  readonly number: number | null;
-  readonly state: 'allowed' | 'not allowed' | 'unknown';
   readonly rootEpoch: number | null;
   readonly composeHash: string;
   readonly appId: string;
 }
 
-/** Leaves out the versions that are neither allowed nor the newest. */
+/** Leaves out the versions that are not allowed, unless they are queued or the newest. */
 export function versionRows({ fleet }: Run, view: PolicyView | null): VersionRow[] {
   return [...readApps(fleet)].flatMap(([name, { id: appId, versions }]) => {
-    const listed = view?.versions.get(appId) ?? [];
-    const rowOf = ({ number, rootEpoch, composeHash }: Version): VersionRow => {
-      const state = listed.includes(composeHash) ? 'allowed' : view?.isComplete ? 'not allowed' : 'unknown';
-      return { name, number, state, rootEpoch, composeHash, appId };
+    const { listed, queued } = versionsOf(view, appId);
+    const pins = new Map(versions.map(({ composeHash, rootEpoch }) => [composeHash, rootEpoch]));
+    const rowOf = (composeHash: string): VersionRow => {
+      const otherwise = queued.includes(composeHash) ? 'queued' : view?.isComplete ? 'not allowed' : 'unknown';
+      const state = listed.includes(composeHash) ? 'allowed' : otherwise;
+      return { name, state, rootEpoch: pins.get(composeHash) ?? null, composeHash, appId };
     };
-    const unnamed = listed.filter((hash) => !versions.some(({ composeHash }) => composeHash === hash));
-    return [
-      ...versions.map(rowOf).filter(({ state }, index) => state !== 'not allowed' || index === versions.length - 1),
-      ...unnamed.map((composeHash): VersionRow => ({
-        name,
-        number: null,
-        state: 'allowed',
-        rootEpoch: null,
-        composeHash,
-        appId,
-      })),
-    ];
+    return [...new Set([...pins.keys(), ...listed, ...queued])]
+      .map(rowOf)
+      .filter(({ state }, index) => state !== 'not allowed' || index === versions.length - 1);
   });
 }
 
@@ -54,21 +47,20 @@ export function* appFindings(run: Run, view: PolicyView | null, firstSafeEpoch: 
   const isOnChain = namesAppsOnChain(run.fleet);
   if (isOnChain)
     yield finding('NOTE', '', `The contracts of applications that ${run.fleet.path} does not name were not read.`);
-  for (const { name, number, state, rootEpoch, composeHash } of current < firstSafeEpoch
-    ? []
-    : versionRows(run, view)) {
+  for (const { name, state, rootEpoch, composeHash } of current < firstSafeEpoch ? [] : versionRows(run, view)) {
     if (isOnChain && rootEpoch === null && firstSafeEpoch > 0)
       yield finding(
         'POLICY_NOT_CHECKED',
         POLICY,
         `${name} allows the version ${composeHash}, which this folder has not made, and which may pin a leaked root. Revoke it, or check its pin and add --without ${POLICY}.`,
       );
-    const command = `dstack fleet revoke ${name}@${number}`;
+    const version = versionName(name, { composeHash });
+    const command = `dstack fleet revoke ${version}`;
     if (state === 'allowed' && rootEpoch !== null && rootEpoch < firstSafeEpoch)
       yield finding(
         'LEAKED_VERSION_ALLOWED',
         name,
-        `${name}@${number} had the keys of a leaked root, and is allowed. Run \`${command}\``,
+        `${version} had the keys of a leaked root, and is allowed. Run \`${command}\``,
         command,
       );
   }
@@ -80,9 +72,9 @@ export function* undeployedFindings(run: Run, view: PolicyView | null, picture: 
   const due = Math.max(firstSafeEpoch, view?.canStay === false ? (view.roots?.current ?? 0) : 0);
   const callers = Map.groupBy(details?.applications?.history.callers ?? [], ({ appId }) => appId);
   const rows = versionRows(run, view).filter(({ state, rootEpoch }) => state === 'allowed' && (rootEpoch ?? -1) >= due);
-  for (const { name, number, appId } of new Map(rows.map((row) => [row.name, row])).values()) {
+  for (const { name, composeHash, appId } of new Map(rows.map((row) => [row.name, row])).values()) {
     const newest = callers.get(appId)?.reduce((highest, { rootEpoch }) => Math.max(highest, rootEpoch), 0) ?? due;
-    const remedy = `Deploy ${name}@${number}, as \`dstack fleet allow ${name}\` says. If it is to run no more, stop it, and run \`dstack fleet revoke ${name}\``;
+    const remedy = `Deploy ${versionName(name, { composeHash })}, as \`dstack fleet allow ${name}\` says. If it is to run no more, stop it, and run \`dstack fleet revoke ${name}\``;
     if (newest < firstSafeEpoch)
       yield finding(
         'APPLICATIONS_ON_LEAKED_ROOT',

@@ -1,7 +1,7 @@
 // Turns the requests in apps.json into edits of the policy, and records those that the policy has.
 import type { FleetFile } from '../../shared/fleet-file/fleet-file.js';
 import { type Root, trustedRoots } from '../../shared/fleet-folder/roots.js';
-import { type App, readApps, saveApps, type Version } from '../folder/apps.js';
+import { type App, newApp, readApps, saveApps, type Version } from '../folder/apps.js';
 import { readChanges } from '../folder/changes.js';
 import { type Edit, type EditOf, hasDecision } from '../policy/change.js';
 import { refused, type Run } from '../run.js';
@@ -20,7 +20,7 @@ export async function recordStatedIds(fleet: FleetFile): Promise<void> {
       throw refused(
         `${name} has the id ${before}, and another id has other keys. Correct its id in ${fleet.path}, or give it another name`,
       );
-    return id === null || known.has(name) ? [] : [[name, { id, versions: [], revocation: null }]];
+    return id === null || known.has(name) ? [] : [[name, newApp(id)]];
   });
   if (added.length > 0) await saveApps(fleet, added);
 }
@@ -51,7 +51,8 @@ export function allowancesDue(run: Run, epoch: number): EditOf<'allow-version'>[
   const roots = trustedRoots(run.fleet);
   const edits = [...readApps(run.fleet)].flatMap(([name, { id: appId, versions }]) =>
     versions.flatMap((version): EditOf<'allow-version'>[] => {
-      const { request, wasAllowed: _wasAllowed, root: _root, ...facts } = version;
+      const { request, composeHash, rootEpoch, osImages, platforms, gcpProjects } = version;
+      const facts = { composeHash, rootEpoch, osImages, platforms, gcpProjects };
       const isDue = request?.to === 'allow' && version.rootEpoch === epoch && pins(roots, version);
       return isDue ? [{ kind: 'allow-version', name, appId, after: request.after, ...facts }] : [];
     }),
@@ -62,8 +63,8 @@ export function allowancesDue(run: Run, epoch: number): EditOf<'allow-version'>[
 export function areStillAsked(fleet: FleetFile, edits: readonly EditOf<'allow-version'>[]): boolean {
   if (edits.length === 0) return true;
   const [apps, roots] = [readApps(fleet), trustedRoots(fleet)];
-  return edits.every(({ name, number }) => {
-    const version = apps.get(name)?.versions.find((one) => one.number === number);
+  return edits.every(({ name, composeHash }) => {
+    const version = apps.get(name)?.versions.find((one) => one.composeHash === composeHash);
     return version?.request?.to === 'allow' && pins(roots, version);
   });
 }
@@ -88,16 +89,17 @@ function removalOfOthers(
 export function revocationsDue(run: Run): Edit[] {
   const edits = [...readApps(run.fleet)].flatMap(
     ([name, app]): EditOf<'remove-version' | 'remove-other-versions'>[] => {
-      const { id: appId, versions, revocation } = app;
+      const { id: appId, versions, revocation, otherRevocations } = app;
       // A version that was asked for after the revocation stays.
       const ofAll =
         revocation === null
           ? []
-          : [removalOfOthers(name, app, revocation.after, ({ number }) => number > revocation.upTo)];
-      const ofOne = versions.flatMap(({ request, number, composeHash }) =>
-        request?.to === 'revoke'
-          ? [{ kind: 'remove-version', name, appId, after: request.after, number, composeHash } as const]
-          : [],
+          : [removalOfOthers(name, app, revocation.after, ({ composeHash }) => revocation.kept.includes(composeHash))];
+      const ofOwn = versions.flatMap(({ request, composeHash }) =>
+        request?.to === 'revoke' ? [{ composeHash, after: request.after }] : [],
+      );
+      const ofOne = [...ofOwn, ...otherRevocations].map(
+        (one) => ({ kind: 'remove-version', name, appId, ...one }) as const,
       );
       return [...ofAll, ...ofOne];
     },
@@ -118,23 +120,23 @@ export async function recordAppEdits(
   done: readonly Edit[],
   created: ReadonlyMap<string, string>,
 ): Promise<void> {
-  const changed = new Map<string, App>(
-    [...created].map(([name, id]) => [name, { id, versions: [], revocation: null }]),
-  );
+  const changed = new Map<string, App>([...created].map(([name, id]) => [name, newApp(id)]));
   const known = done.some((edit) => 'after' in edit) ? readApps(fleet) : changed;
   for (const edit of done) {
     const app = 'after' in edit ? (changed.get(edit.name) ?? known.get(edit.name)) : undefined;
     if (app === undefined || !('after' in edit)) continue;
-    const isDone = ({ composeHash }: Version): boolean =>
+    const isDone = ({ composeHash }: Pick<Version, 'composeHash'>): boolean =>
       'kept' in edit ? !edit.kept.includes(composeHash) : composeHash === edit.composeHash;
+    const isRevoked = edit.kind !== 'allow-version';
     const versions = app.versions.map((version) =>
       isDone(version)
-        ? { ...version, request: null, wasAllowed: version.wasAllowed || edit.kind === 'allow-version' }
+        ? { ...version, request: null, wasAllowed: version.wasAllowed || !isRevoked, isRevoked }
         : version,
     );
     changed.set(edit.name, {
       ...app,
       versions,
+      otherRevocations: app.otherRevocations.filter((one) => !isDone(one)),
       revocation: 'kept' in edit && app.revocation?.after === edit.after ? null : app.revocation,
     });
   }

@@ -3,10 +3,12 @@ import { CommandError } from '../../../lib/errors/command-error.js';
 import { LOSE_MUTUAL_TLS } from '../../delayed-effects.js';
 import { finding, PersonMustAct, REPEAT } from '../finding.js';
 import { type App, readApps, saveApps } from '../folder/apps.js';
-import { proposeChange } from '../policy/change-policy.js';
-import type { Wait } from '../policy/policy.js';
+import { isOnChain } from '../policy/by-hand.js';
+import { proposeChange, readPolicy } from '../policy/change-policy.js';
+import { type PolicyView, versionsOf, type Wait } from '../policy/policy.js';
 import { refused, type Run } from '../run.js';
 import { lastChangeNumber, revocationsDue } from './requests.js';
+import { readVersionName, versionName } from './version-name.js';
 
 /** Takes the next step of every requested revocation. Returns null once the policy has them all. */
 export async function continueRevocations(run: Run): Promise<Wait | null> {
@@ -14,47 +16,34 @@ export async function continueRevocations(run: Run): Promise<Wait | null> {
   return edits.length === 0 ? null : proposeChange(run, { code: 'REVOKE_VERSIONS', subject: '', edits });
 }
 
-/** @param targets such as `web@1`, or `web` for all its versions */
+/** @param targets such as `web@5d41c7a09be3`, or `web` for all its versions */
 export async function revoke(run: Run, targets: readonly string[]): Promise<readonly string[]> {
   const { fleet } = run;
-  const [apps, due] = [new Map(readApps(fleet)), revocationsDue(run)];
-  const [after, dueByName] = [
-    lastChangeNumber(fleet),
-    Map.groupBy(due, (edit) => ('after' in edit ? edit.name : null)),
-  ];
-  for (const target of targets) {
-    const [, name = '', number] = /^([^@]+)(?:@([1-9]\d*))?$/.exec(target) ?? [];
+  const named = targets.map(readVersionName);
+  const singly = new Set(named.flatMap(({ name, start }) => (start === null ? [] : [name])));
+  const view = singly.size === 0 ? null : await readPolicy(run, true);
+  const [apps, after] = [new Map(readApps(fleet)), lastChangeNumber(fleet)];
+  const dueByName = Map.groupBy(revocationsDue(run), (edit) => ('after' in edit ? edit.name : null));
+  for (const { name, start } of named) {
     const app = apps.get(name);
     if (app === undefined)
-      throw new CommandError(
-        'USAGE',
-        `${target} names no application of this fleet. Give one such as web or web@1, as \`dstack fleet status\` lists them`,
-      );
+      throw new CommandError('USAGE', `${name} names no application of this fleet. \`dstack fleet status\` lists them`);
     // A repeated command must not propose again what the signers have just cancelled.
-    const isDue = (one: number | null): boolean =>
-      (dueByName.get(name) ?? []).some((edit) => ('number' in edit ? edit.number : null) === one);
-    const named = number === undefined ? null : Number(number);
+    const isDue = (hash: string | null): boolean =>
+      (dueByName.get(name) ?? []).some((edit) => ('composeHash' in edit ? edit.composeHash : null) === hash);
     // A revocation of all versions that is under way leaves out those that were asked for since.
-    const numbers = named === null && isDue(null) ? versionsAfterRevocation(app) : [named];
+    const ofAll = isDue(null) ? (app.revocation?.kept ?? []) : [null];
+    const hashes = start === null ? ofAll : [theOneVersion(run, name, app, start, view)];
     apps.set(
       name,
-      numbers.filter((one) => !isDue(one)).reduce((asked, one) => withRevocation(name, asked, one, after), app),
+      hashes.filter((hash) => !isDue(hash)).reduce((asked, hash) => withRevocation(asked, hash, after), app),
     );
   }
   await saveApps(fleet, apps);
+  const staying = [...apps].flatMap(([name, app]) => (singly.has(name) ? stayingVersions(name, app, view) : []));
+  const others = staying.length === 0 ? [] : [`This leaves ${staying.join(', ')} as before.`];
   const wait = await continueRevocations(run);
   const names = new Intl.ListFormat('en').format(targets);
-  const withNumber = new Set(targets.filter((target) => target.includes('@')).map((target) => target.split('@')[0]));
-  const staying = [...readApps(fleet)]
-    .filter(([name]) => withNumber.has(name))
-    .flatMap(([name, { versions }]) =>
-      versions
-        .slice(-1)
-        .filter(({ request }) => request?.to !== 'revoke')
-        .map(({ number }) => `${name}@${number}`),
-    )
-    .filter((version) => !targets.includes(version));
-  const others = staying.length === 0 ? [] : [`This leaves ${staying.join(', ')} as before.`];
   if (wait !== null)
     throw new PersonMustAct(
       wait,
@@ -64,26 +53,56 @@ export async function revoke(run: Run, targets: readonly string[]): Promise<read
   return [`Revoked ${names}. Running instances keep the keys they have. ${LOSE_MUTUAL_TLS}`, ...others];
 }
 
-function versionsAfterRevocation({ versions, revocation }: App): number[] {
-  return versions.flatMap(({ number, wasAllowed, request }) =>
-    number > (revocation?.upTo ?? 0) && (wasAllowed || request !== null) ? [number] : [],
-  );
+/**
+ * Finds the hash among the versions of the policy and of the folder, since a colleague may have allowed it.
+ * @throws CommandError REFUSED unless exactly one version has that start
+ */
+function theOneVersion({ fleet }: Run, name: string, app: App, start: string, view: PolicyView | null): string {
+  const { listed, queued, removed } = versionsOf(view, app.id);
+  const own = [...app.versions, ...app.otherRevocations];
+  const known = new Set([...listed, ...queued, ...removed, ...own.map(({ composeHash }) => composeHash)]);
+  const matches = [...known].filter((hash) => hash.startsWith(start));
+  const whole = matches.map((hash) => `  ${name}@${hash}`);
+  if (isOnChain(fleet) && view?.isComplete === false) {
+    if (start.length === 64) return start;
+    throw refused(
+      `nothing is revoked, since the contract's events were not searched completely, and ${name}@${start} may mean a version that was not seen. Give the whole hash.`,
+      ...whole,
+    );
+  }
+  const [hash, second] = matches;
+  if (hash === undefined)
+    throw refused(`${name}@${start} is not allowed, so nothing is revoked. \`dstack fleet status\` lists the versions`);
+  if (second !== undefined)
+    throw refused(`nothing is revoked, since ${name}@${start} means several versions. Give one of these:`, ...whole);
+  return hash;
 }
 
-/** @param number null for all versions */
-function withRevocation(name: string, app: App, number: number | null, after: number): App {
+/** The versions that get keys, or are about to, and that no request revokes. */
+function stayingVersions(name: string, app: App, view: PolicyView | null): string[] {
+  const { listed, queued } = versionsOf(view, app.id);
+  const askedTo = (to: 'allow' | 'revoke'): string[] =>
+    app.versions.flatMap(({ request, composeHash }) => (request?.to === to ? [composeHash] : []));
+  const leaving = [...askedTo('revoke'), ...app.otherRevocations.map(({ composeHash }) => composeHash)];
+  return [...new Set([...listed, ...queued, ...askedTo('allow')]).difference(new Set(leaving))]
+    .filter((hash) => app.revocation?.kept.includes(hash) ?? true)
+    .map((composeHash) => versionName(name, { composeHash }));
+}
+
+/** @param composeHash null for all versions */
+function withRevocation(app: App, composeHash: string | null, after: number): App {
   const { versions } = app;
-  if (number === null) {
+  if (composeHash === null) {
     const withdrawn = versions.map((version) =>
       version.request?.to === 'allow' ? { ...version, request: null } : version,
     );
-    return { ...app, versions: withdrawn, revocation: { after, upTo: versions.at(-1)?.number ?? 0 } };
+    return { ...app, versions: withdrawn, revocation: { after, kept: [] } };
   }
-  const version = versions.find((one) => one.number === number);
-  if (version === undefined || (!version.wasAllowed && version.request === null))
-    throw refused(
-      `${name}@${number} was never allowed, so nothing is revoked. \`dstack fleet status\` lists the versions`,
-    );
+  const version = versions.find((one) => one.composeHash === composeHash);
+  if (version === undefined) {
+    const others = app.otherRevocations.filter((one) => one.composeHash !== composeHash);
+    return { ...app, otherRevocations: [...others, { composeHash, after }] };
+  }
   return {
     ...app,
     versions: versions.with(versions.indexOf(version), { ...version, request: { to: 'revoke', after } }),

@@ -21,10 +21,11 @@ import {
   versionFolder,
   writeEnclaveFiles,
 } from '../folder/apps.js';
-import { gcpImageHash, saveCloudConfig, saveCloudProject } from '../folder/cloud-project.js';
+import { gcpImageHash, saveCloudConfig, saveCloudProject, updateCloudProject } from '../folder/cloud-project.js';
 import { readMachines } from '../folder/machines.js';
 import { imageFolderOf, projectText } from '../machines/gcp/files.js';
 import { refused, type Run } from '../run.js';
+import { shortHash, versionName } from './version-name.js';
 
 type Facts = Pick<Version, 'composeHash' | 'osImages' | 'platforms' | 'gcpProjects'>;
 
@@ -57,7 +58,7 @@ export async function writeEnclaveSettings({ fleet, say }: Run): Promise<void> {
 }
 
 /**
- * Returns the version that the application's files are now: one of its earlier ones, or the next.
+ * Returns the version that the application's files are now: one of its earlier ones, or a new one.
  * @param apps the records of all applications, with the versions that are not saved yet
  */
 export async function presentVersion(
@@ -69,33 +70,42 @@ export async function presentVersion(
 ): Promise<Version> {
   const { fleet } = run;
   const { name } = entry;
-  const next = (app.versions.at(-1)?.number ?? 0) + 1;
   const earlierOf = ({ composeHash }: Facts): Version | undefined =>
-    app.versions.find((one) => one.composeHash === composeHash);
+    app.versions.find((one) => shortHash(one.composeHash) === shortHash(composeHash));
   const summary: string[] = [];
   const fill = (folder: string): Promise<Facts> => describeWorkload(run, entry, app.id, pinned.root, folder, summary);
   const facts =
     entry.kind === 'enclave'
       ? await describeEnclave(fleet, entry, apps)
-      : await draftVersion(fleet, name, fill, (draft) => (earlierOf(draft) === undefined ? next : null));
+      : await draftVersion(fleet, name, fill, (draft) => earlierOf(draft) === undefined);
   const earlier = earlierOf(facts);
+  if (earlier !== undefined && earlier.composeHash !== facts.composeHash)
+    throw refused(`another version has the name ${versionName(name, facts)} too. Change ${entry.file}`);
   if (earlier !== undefined && earlier.root !== pinned.root.k256_pubkey)
     throw refused(
-      `${entry.file} is ${name}@${earlier.number}, which pins another root than epoch ${pinned.epoch}. Build it again from ${appFolder(fleet, name)}`,
+      `${entry.file} is ${versionName(name, earlier)}, which pins another root than epoch ${pinned.epoch}. Build it again from ${appFolder(fleet, name)}`,
     );
-  const number = earlier?.number ?? next;
-  // It names a path of this workstation, so an earlier version gets it again.
   if (fleet.gcp !== null && entry.kind !== 'enclave')
-    await saveCloudConfig(versionFolder(fleet, name, number), imageFolderOf(fleet), kmsUrlsOf(fleet));
+    await updateProject(run, entry, versionFolder(fleet, name, earlier ?? facts));
   if (earlier === undefined) for (const line of summary) run.say(line);
   const own = {
-    number: next,
     rootEpoch: pinned.epoch,
     root: pinned.root.k256_pubkey,
     wasAllowed: false,
     request: null,
   };
   return { ...(earlier ?? own), ...facts };
+}
+
+/** Writes the values that are no part of the version: the paths of this workstation, and the zone. */
+async function updateProject({ fleet, say }: Run, entry: AppEntry, folder: string): Promise<void> {
+  await saveCloudConfig(folder, imageFolderOf(fleet), kmsUrlsOf(fleet));
+  // Without a zone of its own, a workload stays where it is when the replicas move.
+  const before = await updateCloudProject(folder, entry.zone);
+  if (before !== null)
+    say(
+      `${entry.name} is now deployed to ${entry.zone}. If it has a machine in ${before}, that stays until you delete it.`,
+    );
 }
 
 /** One hash stands for an enclave's version and for its OS image. */

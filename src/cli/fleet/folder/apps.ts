@@ -1,5 +1,5 @@
-// apps.json gives applications and their versions names. Only the policy says which versions are allowed. The files of
-// a workload's version are in apps/<name>/<number>, and those for building an enclave in apps/<name>.
+// apps.json records applications and their versions. Only the policy says which versions are allowed. The files of
+// a workload's version are in apps/<name>/<hash>, and those for building an enclave in apps/<name>.
 import { existsSync } from 'node:fs';
 import { mkdir, mkdtemp, rename, rm } from 'node:fs/promises';
 import { dirname, join } from 'node:path';
@@ -15,12 +15,14 @@ import { readPrevious } from '../../shared/project/manifest.js';
 import { APP_COMPOSE, plainHex, readExpectIn } from '../../shared/project/project.js';
 import { readSettings } from '../../shared/project/settings.js';
 import { siteOf } from '../../shared/project/site.js';
+import { shortHash } from '../apps/version-name.js';
 
 /** `after` is the number of the last change before the request, so that only a later cancellation ends it. */
 const requestSchema = z.object({ to: z.enum(['allow', 'revoke']), after: z.int() });
 
 const versionSchema = z.object({
-  number: z.int().min(1),
+  /** A version that dstack-node 0.8 has recorded has its files in apps/<name>/<number>. */
+  number: z.int().min(1).optional(),
   composeHash: hexText(32),
   osImages: z.array(hexText(32)).readonly(),
   platforms: z.array(z.enum(PLATFORMS)).readonly(),
@@ -31,22 +33,47 @@ const versionSchema = z.object({
   wasAllowed: z.boolean(),
   /** null once the policy has what was asked for. */
   request: requestSchema.nullable(),
+  /** The last request that the policy has had was a revocation. */
+  isRevoked: z.boolean().optional(),
 });
 
-const appSchema = z.object({
-  id: hexText(20),
-  versions: z.array(versionSchema).readonly(),
-  /** While the revocation of all versions is asked for: its `after`, and the last version that it concerns. */
-  revocation: z.object({ after: z.int(), upTo: z.int() }).nullable(),
-});
+const hashes = z.array(hexText(32)).readonly();
+
+const appSchema = z
+  .object({
+    id: hexText(20),
+    versions: z.array(versionSchema).readonly(),
+    /**
+     * While the revocation of all versions is asked for: its `after`, and the versions that were asked for since.
+     * dstack-node 0.8 has recorded the last number before those in their place.
+     */
+    revocation: z
+      .union([z.object({ after: z.int(), kept: hashes }), z.object({ after: z.int(), upTo: z.int() })])
+      .nullable(),
+    /** The requests to revoke versions that this folder has not made. */
+    otherRevocations: z
+      .array(z.object({ composeHash: hexText(32), after: z.int() }))
+      .readonly()
+      .default([]),
+  })
+  .transform(({ revocation, ...app }) => {
+    if (revocation === null || 'kept' in revocation) return { ...app, revocation };
+    const kept: readonly string[] = app.versions.flatMap(({ number = 0, composeHash }) =>
+      number > revocation.upTo ? [composeHash] : [],
+    );
+    return { ...app, revocation: { after: revocation.after, kept } };
+  });
 
 export type Version = Readonly<z.infer<typeof versionSchema>>;
+export type VersionKey = Pick<Version, 'number' | 'composeHash'>;
 export type App = Readonly<z.infer<typeof appSchema>>;
 
 const recordFile = ({ directory }: Folder): string => join(directory, 'apps.json');
 export const appFolder = ({ directory }: Folder, name: string): string => join(directory, 'apps', name);
-export const versionFolder = (fleet: Folder, name: string, number: number): string =>
-  join(appFolder(fleet, name), String(number));
+export const versionFolder = (fleet: Folder, name: string, { number, composeHash }: VersionKey): string =>
+  join(appFolder(fleet, name), String(number ?? shortHash(composeHash)));
+
+export const newApp = (id: string): App => ({ id, versions: [], revocation: null, otherRevocations: [] });
 
 const recordSchema = z.object({ apps: z.record(z.string(), appSchema) });
 
@@ -64,8 +91,8 @@ export function readApps(fleet: Folder): ReadonlyMap<string, App> {
 }
 
 /** The app-compose.json of a workload's version; null if the folder has none, as for an enclave. */
-export function readManifestOf(fleet: Folder, name: string, number: number): Uint8Array | null {
-  const path = join(versionFolder(fleet, name, number), APP_COMPOSE);
+export function readManifestOf(fleet: Folder, name: string, version: VersionKey): Uint8Array | null {
+  const path = join(versionFolder(fleet, name, version), APP_COMPOSE);
   return existsSync(path) ? Buffer.from(readKept(path, decodeExactText)) : null;
 }
 
@@ -73,7 +100,7 @@ export function readManifestOf(fleet: Folder, name: string, number: number): Uin
 export function composeFilesOfApp(fleet: Folder, appId: string): AppCompose[] {
   return [...readApps(fleet)]
     .flatMap(([name, { id, versions }]) =>
-      id === appId ? versions.map((one) => readManifestOf(fleet, name, one.number)) : [],
+      id === appId ? versions.map((one) => readManifestOf(fleet, name, one)) : [],
     )
     .flatMap((bytes) => (bytes === null ? [] : [parseAppCompose(bytes)]));
 }
@@ -88,23 +115,22 @@ export function saveApps(fleet: Folder, apps: Iterable<readonly [string, App]>):
 }
 
 /**
- * Lets `fill` write a version's files into an empty folder, and `keepAs` decide which version they are.
- * @param keepAs returns its number. A folder of that number is replaced, since a killed command may have left it.
+ * Lets `fill` write a version's files into an empty folder, and keeps them if `isNew` says so. They then replace that
+ * version's folder, which a killed command may have left.
  */
-export async function draftVersion<Draft>(
+export async function draftVersion<Draft extends VersionKey>(
   fleet: Folder,
   name: string,
   fill: (folder: string) => Promise<Draft>,
-  keepAs: (draft: Draft) => number | null,
+  isNew: (draft: Draft) => boolean,
 ): Promise<Draft> {
   await mkdir(appFolder(fleet, name), { recursive: true });
   const folder = await mkdtemp(join(appFolder(fleet, name), '.draft-'));
   try {
     const draft = await fill(folder);
-    const number = keepAs(draft);
-    if (number === null) return draft;
-    await rm(versionFolder(fleet, name, number), { recursive: true, force: true });
-    await rename(folder, versionFolder(fleet, name, number));
+    if (!isNew(draft)) return draft;
+    await rm(versionFolder(fleet, name, draft), { recursive: true, force: true });
+    await rename(folder, versionFolder(fleet, name, draft));
     return draft;
   } finally {
     await rm(folder, { recursive: true, force: true });

@@ -134,6 +134,14 @@ export async function retireMachine({ directory }: Folder, { name, folder }: Mac
   await disk.rename(folder, target, [parent, dirname(folder), directory]);
 }
 
+/** A name that begins with a dot is no machine's, so a killed command leaves no half of a folder. */
+export async function deleteMachineFolder({ name, folder }: Machine): Promise<void> {
+  const parent = dirname(folder);
+  const doomed = await mkdtemp(join(parent, `.${name}-`));
+  await disk.rename(folder, join(doomed, name), [parent]);
+  await rm(doomed, { recursive: true });
+}
+
 /** The folder of a machine that is being described. */
 export interface Draft {
   /** The path of its app-compose.json. */

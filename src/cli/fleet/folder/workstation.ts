@@ -22,8 +22,7 @@ import { ADOPTED_TOKEN, WORKSTATION_FILE } from '../../shared/fleet-folder/paths
 
 /** The files to save. The policy is not among them, since a recovery must not replace the live policy by an old one. */
 const STATE = [
-  'machines/*/*',
-  'retired/*/{machine.json,listed,set-up,log-not-saved}',
+  '{machines,retired}/*/*',
   'roots/*.{json,pem}',
   'secrets/{admin-*.token,.gitignore}',
   '{kms-ca.pem,app-epochs.json,changes.json,leak.json,leaked-roots.json,leaked-versions.json}',

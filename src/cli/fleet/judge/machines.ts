@@ -4,7 +4,7 @@
 import { APPLY, DEPLOY_AGAIN, type Finding, finding } from '../finding.js';
 import type { FleetFile } from '../../shared/fleet-file/fleet-file.js';
 import { type Machine, recordFile } from '../folder/machines.js';
-import { adoptAgainAdvice, changedUrlAdvice } from '../machines/machines.js';
+import { adoptAgainAdvice, changedUrlAdvice, differsFromFile } from '../machines/machines.js';
 import { commandDuring, isReplacingRoot } from '../leak/open-leak.js';
 import type { Picture } from '../state/picture.js';
 import { answersOnAdminPort, isInFleetFile, lacksKeys, onboardUrl, serves, type Serving } from '../state/replicas.js';
@@ -118,7 +118,7 @@ function* waitingForKeysFindings(picture: Picture): Iterable<Finding> {
     return;
   }
   const pinning = waiting.filter(({ expectedRoot, isAdopted }) => expectedRoot !== null && !isAdopted);
-  const [target] = pinning;
+  const target = pinning.find((one) => !differsFromFile(picture.outdated, one));
   const restored = pinning.find((one) => !serves(one) && one.hasKeys === true);
   if (restored !== undefined) yield finishAdvice(restored);
   else if (target !== undefined) yield restoreAdvice(target, 'no replica has the root keys');
@@ -126,7 +126,7 @@ function* waitingForKeysFindings(picture: Picture): Iterable<Finding> {
     yield finding(
       'NO_MACHINE_TO_RESTORE',
       '',
-      `no replica has the root keys, and a backup can be restored to none of them, since none pins the root. Add a [[replica]] to ${fleet.path}, and restore a backup to that new machine: see "All replicas are lost" in docs/guides/disaster-recovery.md`,
+      `no replica has the root keys, and a backup can be restored to none of them, since none pins the root and matches the fleet file. Add a [[replica]] to ${fleet.path}, and restore a backup to that new machine: see "All replicas are lost" in docs/guides/disaster-recovery.md`,
       APPLY,
     );
 }

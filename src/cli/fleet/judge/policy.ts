@@ -182,7 +182,7 @@ export function unknownMeasurements({ machines, replicas, retired, store }: Pict
  */
 function* foreignKmsFindings(picture: Picture): Iterable<Finding> {
   for (const measurement of unknownMeasurements(picture))
-    yield picture.otherKmss.includes(measurement)
+    yield picture.acknowledged.includes(measurement)
       ? finding(
           'NOTE',
           '',

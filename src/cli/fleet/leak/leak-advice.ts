@@ -16,8 +16,9 @@ import type { TokenKeys } from '../rotation/token-keys.js';
 export const UNREAD_POLICY =
   'The new root was activated without a change of this folder, so it is not checked that the earlier versions are revoked. Revoke every earlier version yourself, with `dstack chain revoke`.';
 
+/** For as long as no mark in the policy stops `dstack env seal`. */
 export const SEAL_NOTHING =
-  'Tell the owners of all applications to seal no secret until the new root is active. The old replicas do not know of the leak, and the thief could open such a secret.';
+  'Tell the owners of all applications to seal no secret until the new root is active, since the thief could open it.';
 
 export const MOVE_APPLICATIONS =
   'Deploy the gateway and then each application with the new root as their pin and with the addresses of the new replicas, on fresh disks and with new secrets. Before that, copy all data out of the running guests: see "Leave the leaked root" in docs/guides/after-a-leak.md.';

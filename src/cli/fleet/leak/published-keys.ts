@@ -8,10 +8,11 @@ import { serves } from '../state/replicas.js';
 
 const keySet = z.object({ keys: z.array(z.object({ kid: z.string() })) });
 
-/** Returns null where no key set is served. This check grants nothing, so no certificate is verified. */
+/** Returns null without an answer that shows the keys. This check grants nothing, so no certificate is verified. */
 async function keyIdsAt(address: string): Promise<string[] | null> {
   try {
-    const { body } = await callUrl(new URL(address + JWKS_PATH), { timeoutMs: 5_000, maxAnswer: 2 ** 20 });
+    const { status, body } = await callUrl(new URL(address + JWKS_PATH), { timeoutMs: 5_000, maxAnswer: 2 ** 20 });
+    if (status === 404) return [];
     return keySet.parse(JSON.parse(Buffer.from(body).toString())).keys.map(({ kid }) => kid);
   } catch {
     return null;
@@ -30,11 +31,15 @@ export async function publishedKeyFindings(picture: Picture): Promise<Finding[]>
     .filter((issuer) => typeof issuer === 'string')
     .filter((issuer) => !all.some(({ url }) => url === issuer));
   const safe = issuers.length === 0 ? null : await keyIdsAt(replica.url);
-  const published = safe === null ? [] : await Promise.all(issuers.map(keyIdsAt));
+  const published = await Promise.all(issuers.map(keyIdsAt));
   return issuers.flatMap((issuer, at) => {
     const kids = published[at];
-    // An address that was taken down looks the same, so this is no problem for the exit status.
-    if (!kids) return [finding('NOTE', issuer, `It was not checked whether ${issuer} publishes a leaked token key.`)];
+    if (!kids || (safe === null && kids.length > 0)) {
+      // The address of an earlier issuer may be gone for good.
+      const code = !kids && issuer !== fleet.config.identity.issuer ? 'NOTE' : 'NOT_CHECKED';
+      const text = `It was not checked whether ${issuer} publishes a leaked token key, since ${kids ? replica.name : 'that address'} has shown no keys.`;
+      return [finding(code, issuer, text)];
+    }
     const text = `${issuer} still publishes a token key from before the leak, with which the thief can sign tokens. Take it down, and publish only the folder in issuer/`;
     return kids.every((kid) => safe?.includes(kid)) ? [] : [finding('TOKEN_KEYS_NOT_PUBLISHED', issuer, text)];
   });

@@ -39,7 +39,7 @@ import {
   demandReadablePart,
   unbarredVersions,
 } from '../policy/store-contents.js';
-import { isInFleetFile, listedNamesByMeasurement, type Replica, serves } from '../state/replicas.js';
+import { isInFleetFile, listedNamesByMeasurement, type Replica, serves, type Serving } from '../state/replicas.js';
 import { refused, type Run } from '../run.js';
 import { writeTokenKeys } from '../rotation/token-keys.js';
 import { discardTokens } from '../machines/admin-tokens.js';
@@ -135,6 +135,9 @@ async function confirmFinished(run: Run): Promise<readonly string[]> {
   ];
 }
 
+/** A replica from before dstack-node 0.9 goes on giving keys to seal to, whatever the policy says of its root. */
+const followsLeakMark = ({ port }: Serving): boolean => port !== null && !/^\D*0\.[0-8]\./.test(port.status.version);
+
 /** The first step: writes leak.json, and discards whatever was prepared under the leaked root. */
 async function recordLeak(run: Run): Promise<Leak> {
   const { fleet, say } = run;
@@ -153,7 +156,8 @@ async function recordLeak(run: Run): Promise<Leak> {
   demandCurrentFolder(oldMachines);
   if (!oldMachines.some(serves)) demandStandInPossible(fleet, 'the leak is not recorded yet');
   say(`Recording that the roots up to epoch ${leakedEpoch} have leaked.`);
-  say(SEAL_NOTHING);
+  if (fleet.policy === null || oldMachines.filter(serves).filter(followsLeakMark).length < machines.length)
+    say(SEAL_NOTHING);
   if (fleet.config.backup !== null)
     say(
       `The holders in ${fleet.path} can open the new root's backup. If a holder's key may have leaked, replace it there now, give the new replicas other names once more, and repeat this command.`,

@@ -28,7 +28,8 @@ export function ownHosts(run: Run): Machines {
     },
     identify: async (machine) => ({ measurements: measurementsOf(machine), device: deviceOf(fleet, machine) }),
     presence: async () => 'unknown',
-    bringTo: async (machine) => (isDown(machine) ? { ...deploymentAdvice(fleet, machine), who: 'you' } : null),
+    bringTo: async (machine, wanted) =>
+      wanted !== 'absent' && isDown(machine) ? { ...deploymentAdvice(fleet, machine), who: 'you' } : null,
     namesToMove: async () => null,
   };
 }
@@ -65,7 +66,7 @@ export function deploymentAdvice(fleet: FleetFile, machine: NotServing): Finding
   const changedKeys = outdatedMachines(fleet).get(name) ?? [];
   if (changedKeys.length > 0)
     lines.push(
-      `${name} no longer matches the fleet file, which now has another ${changedKeys.join(', ')} for it. A machine cannot change once its deployment files are written. If the machine ${name} is lost, replace its [[replica]] in the fleet file by one with a new name and new addresses, and repeat this command with --without ${name}.`,
+      `${name} no longer matches the fleet file, which now has another ${changedKeys.join(', ')} for it. A machine cannot change once its deployment files are written, so it will get no root keys. If the machine ${name} is lost, replace its [[replica]] in the fleet file by one with a new name and new addresses, and repeat this command with --without ${name}.`,
     );
   else if (machine.hasSafeDefaults && !fleet.isSimulated)
     lines.push(

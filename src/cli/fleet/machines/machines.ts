@@ -154,7 +154,8 @@ export function outdatedBy(fleet: FleetFile, entry: ReplicaEntry, machine: Machi
   const moved = (['url', 'admin'] as const).filter((key) => entry[key] !== machine[key]);
   if (entry.isAdopted !== machine.isAdopted) return [...moved, 'adopted'];
   if (machine.isAdopted) return moved;
-  return [...moved, ...differingKeys(comparableInputs(machine), inputsOf(fleet, entry))];
+  const zone = entry.zone === machine.zone ? [] : ['zone'];
+  return [...moved, ...zone, ...differingKeys(comparableInputs(machine), inputsOf(fleet, entry))];
 }
 
 /**
@@ -171,6 +172,12 @@ export function outdatedMachines(fleet: FleetFile): ReadonlyMap<string, readonly
   }
   return outdated;
 }
+
+/** True if the commands have described this machine from other values than fleet.toml has now. It gets no root. */
+export const differsFromFile = (
+  outdated: ReadonlyMap<string, readonly string[]>,
+  { name, isAdopted }: Machine,
+): boolean => !isAdopted && (outdated.get(name) ?? []).length > 0;
 
 /** Returns a warning if the machine's host could boot a copy of it with a key provider of the host's own. */
 export function unpinnedProviderWarning({ isSimulated }: FleetFile, machine: Machine): string[] {

@@ -1,17 +1,21 @@
 // Gathers the situation from which the planner decides.
+import { CommandError } from '../../../lib/errors/command-error.js';
 import { allowancesDue, creationsDue, hasHadVersion } from '../apps/requests.js';
 import { hasHoldersOfFleetFile } from '../backup/backup.js';
+import { finding } from '../finding.js';
 import { lastBackup } from '../folder/backups.js';
 import { readChanges } from '../folder/changes.js';
-import { hasMark, listedDevice } from '../folder/machines.js';
+import { hasMark, listedDevice, type Machine } from '../folder/machines.js';
 import { judge } from '../judge/judge.js';
 import { fileDifferences } from '../judge/policy.js';
 import { holdsRootEpoch, requiredRootEpoch } from '../judge/roots.js';
 import { isReplacingRoot } from '../leak/open-leak.js';
 import { allowance } from '../machines/allowance.js';
-import { deviceOf, measurementsOf } from '../machines/machines.js';
+import { hasNeverServed } from '../machines/discard.js';
+import { deviceOf, differsFromFile, measurementsOf } from '../machines/machines.js';
 import type { Machines } from '../machines/platform.js';
 import { isOpen } from '../policy/chain-fates.js';
+import type { Edit } from '../policy/change.js';
 import type { PolicyView } from '../policy/policy.js';
 import type { Run } from '../run.js';
 import type { Picture } from '../state/picture.js';
@@ -27,8 +31,10 @@ export async function situationOf(
 ): Promise<Situation> {
   const { fleet, without } = run;
   const { replicas, leaving, machines, retired, roots, leak } = picture;
-  const presence = await Promise.all(
-    [...retired, ...machines].map(async (one) => [one.name, await platform.presence(one)] as const),
+  const { presence, unanswered } = await presenceOf(platform, [...retired, ...machines]);
+  const differing = replicas.filter((one) => differsFromFile(picture.outdated, one));
+  const discarded = differing.filter((one) =>
+    hasNeverServed(one, presence.get(one.name) ?? 'unknown', roots.length > 0),
   );
   const administered = replicas.filter(answersOnAdminPort);
   const newest = requiredRootEpoch(picture);
@@ -39,13 +45,18 @@ export async function situationOf(
     hasAdoptedEntry: fleet.replicas.some(({ isAdopted }) => isAdopted),
     without,
     changedKeys: [...new Set([...picture.outdated.values()].flat())],
+    differing: differing.map(({ name }) => name),
+    discarded,
     machines,
-    described: replicas.filter(({ isAdopted }) => !isAdopted).map((replica) => describedOf(run, replica)),
+    described: replicas
+      .filter((one) => !one.isAdopted && !discarded.includes(one))
+      .map((replica) => describedOf(run, replica)),
     replicas,
     sources,
     unlisted: machines.filter((one) => !isInFleetFile(fleet, one)),
     retired,
-    presence: new Map(presence),
+    presence,
+    unanswered: unanswered.filter(({ subject }) => !without.includes(subject)),
     findings: judge(picture),
     differences: fileDifferences(picture),
     roots,
@@ -59,10 +70,41 @@ export async function situationOf(
       lastBackup(fleet) !== null && administered.some(({ port }) => port.status.backedUpHash.length === 0),
     allowed,
     hasOpenChange: readChanges(fleet).some(isOpen),
+    leakMarks: leakMarksDue(picture),
     creations: creationsDue(fleet),
     allowances: allowancesDue(run, current),
     hasHadVersion: hasHadVersion(fleet),
   };
+}
+
+/** An outage of one machine's zone must not stop the steps that do without that machine. */
+async function presenceOf(platform: Machines, machines: readonly Machine[]) {
+  const found = await Promise.all(
+    machines.map(async (machine) => {
+      const { name } = machine;
+      try {
+        return { name, presence: await platform.presence(machine), findings: [] };
+      } catch (error) {
+        if (!(error instanceof CommandError) || error.code !== 'UNAVAILABLE') throw error;
+        const text = [
+          `It is not known whether the machine ${name} exists. To go on without it, add --without ${name}.`,
+          error.message,
+        ];
+        return { name, presence: 'unknown' as const, findings: [finding('NOT_CHECKED', name, text)] };
+      }
+    }),
+  );
+  return {
+    presence: new Map(found.map(({ name, presence }) => [name, presence])),
+    unanswered: found.flatMap(({ findings }) => findings),
+  };
+}
+
+function leakMarksDue({ leak, store }: Picture): Edit[] {
+  const general = store?.parts.general;
+  if (leak === null || !isReplacingRoot(leak) || !general || general.currentRootEpoch >= leak.rootEpoch) return [];
+  const epoch = leak.rootEpoch - 1;
+  return (general.leakedRootEpoch ?? -1) < epoch ? [{ kind: 'mark-root-leak', epoch }] : [];
 }
 
 function describedOf({ fleet }: Run, replica: Replica): Described {

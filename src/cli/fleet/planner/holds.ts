@@ -55,6 +55,8 @@ export async function errorFor(run: Run, picture: Picture, reason: Hold): Promis
       return noLongerAllowed(fleet, reason.machine);
     case 'faults':
       return stopFor(picture, reason.findings);
+    case 'unanswered':
+      return new Stopped('UNAVAILABLE', reason.findings);
     case 'differences':
       return new PersonMustAct(...reason.findings);
     case 'no-source':
@@ -161,11 +163,11 @@ async function askToReplace(run: Run, { fleet, outdated, machines }: Picture): P
   if (findings[0]?.code === 'OUTDATED')
     return new PersonMustAct(
       ...findings,
-      finding('NOTE', '', `Add new replicas to ${fleet.path}, and repeat this command.`),
+      finding('NOTE', '', `Add new replicas to ${fleet.path}, and run \`${APPLY}\`.`),
     );
   const withoutOutdated = { ...run, without: [...run.without, ...outdated.keys()] };
   const { replicas } = await demand(withoutOutdated, WORKING_FLEET_FACTS, 'the new replicas cannot take over yet:');
   const addresses = `Give all applications the addresses ${replicas.map(({ url }) => url).join(', ')}. Then remove`;
-  const advice = `${fleet.gcp === null ? addresses : 'Remove'} the old replicas from ${fleet.path}, and repeat this command.`;
+  const advice = `${fleet.gcp === null ? addresses : 'Remove'} the old replicas from ${fleet.path}, and run \`${APPLY}\`.`;
   return new PersonMustAct(...findings, finding('NOTE', '', advice));
 }

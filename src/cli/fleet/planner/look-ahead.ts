@@ -25,6 +25,7 @@ export async function platformFindings(run: Run, picture: Picture, allowed: Poli
       outcomes.set(keyOf(step), (await take(run, platform, picture, step)).waits);
     const closed = picture.replicas.filter(serves).filter(({ name }) => situation.presence.get(name) === 'closed');
     return [
+      ...situation.unanswered,
       ...closed.map(({ name }) =>
         finding('NOT_OPEN', name, `${name}: the firewall keeps applications out. Run \`${APPLY}\``, APPLY),
       ),

@@ -68,6 +68,7 @@ function rotate(request: Rotation): Rule[] {
   const { epoch, isPrepared, wasHeld } = request;
   return [
     ...BEFORE_ROTATION,
+    ({ differing }) => (isPrepared || differing.length === 0 ? [] : [{ hold: 'outdated' }]),
     () => (isPrepared ? [] : [{ step: 'confirm' }]),
     (situation) => create(situation, request),
     withRoot(epoch, (root) => ({ step: 'register-root', epoch, root })),

@@ -12,6 +12,7 @@ const hasMachine = ({ machines }: Situation, { name }: Pick<Replica, 'name'>): b
 const waitsFor = (waits: readonly Wait[], { name }: Replica): boolean => waits.some(({ subject }) => subject === name);
 /** A change of versions holds up nothing else. */
 const waitsForMachines = (waits: readonly Wait[]): boolean => waits.some(({ code }) => code !== 'ALLOW_VERSIONS');
+const differs = ({ differing }: Situation, { name }: Replica): boolean => differing.includes(name);
 const hasKeysInSetup = (replica: Replica): boolean => !serves(replica) && replica.hasKeys === true;
 
 /** A second root would give applications other keys. */
@@ -47,6 +48,29 @@ function* stillAllowed({ described, allowed }: Situation): Iterable<Item> {
       yield { hold: 'no-longer-allowed', machine: replica };
 }
 
+/** An old copy of the folder would add machines to a fleet that it does not know. */
+function* newestFolder(situation: Situation): Iterable<Item> {
+  const { roots, entries, replicas, presence } = situation;
+  const isNew = (one: Replica): boolean =>
+    one.state === 'unverified' || lacksKeys(one) || presence.get(one.name) === 'absent';
+  const addsMachine =
+    entries.some((entry) => !hasMachine(situation, entry)) ||
+    replicas.some(isNew) ||
+    situation.discarded.length > 0 ||
+    situation.described.some(({ wasAllowed }) => !wasAllowed);
+  if (roots.length > 0 && addsMachine) yield { step: 'check-folder' };
+}
+
+/** A machine that the platform has not shown may exist all the same. */
+function* platformAnswers({ unanswered, replicas }: Situation): Iterable<Item> {
+  const findings = unanswered.filter(({ subject }) => replicas.some(({ name }) => name === subject));
+  if (findings.length > 0) yield { hold: 'unanswered', findings };
+}
+
+function* discard({ discarded }: Situation): Iterable<Item> {
+  for (const machine of discarded) yield { step: 'discard', machine };
+}
+
 const prepare: Rule = () => [{ step: 'prepare' }];
 
 /** Until there is a root to pin, only the machine that makes it is described. */
@@ -59,8 +83,11 @@ function* describe(situation: Situation): Iterable<Item> {
 }
 
 /** Whoever reaches a machine without keys can give it a root, so such a machine is closed. */
-function* deploy({ replicas, presence }: Situation): Iterable<Item> {
+function* deploy(situation: Situation): Iterable<Item> {
+  const { replicas, presence, discarded } = situation;
   for (const machine of replicas) {
+    if (discarded.includes(machine) || (differs(situation, machine) && presence.get(machine.name) === 'absent'))
+      continue;
     const isOpen = presence.get(machine.name) === 'open';
     if (machine.state === 'down') yield { step: 'bring', machine, to: isOpen ? 'open' : 'closed' };
     if (machine.state === 'unverified' || (machine.state === 'onboarding' && isOpen))
@@ -77,21 +104,27 @@ function* identify({ described }: Situation, waits: readonly Wait[]): Iterable<I
 }
 
 /** One change has all that is due. The root and the applications wait for the machines that are about to be verified. */
-function* allow({ described, roots, allowed, creations, hasOpenChange }: Situation): Iterable<Item> {
+function* allow({ described, roots, allowed, leakMarks, creations, hasOpenChange }: Situation): Iterable<Item> {
   const [first] = roots;
   const isComplete = first !== undefined && described.every(({ measurements }) => measurements.length > 0);
   // An adopted root has no evidence here, and is left as it is.
   const isUnregistered =
     isComplete && roots.length === 1 && first.attestation !== '' && allowed?.roots?.keys.length === 0;
   const ofRoot: readonly Edit[] = isUnregistered ? registration(0, first).edits : [];
-  const edits = [...ofRoot, ...described.flatMap((one) => one.edits), ...(isComplete ? creations : [])];
+  const edits = [...leakMarks, ...ofRoot, ...described.flatMap((one) => one.edits), ...(isComplete ? creations : [])];
   const subject = described.find((one) => one.edits.length > 0)?.replica.name ?? '';
   if (edits.length > 0 || hasOpenChange) yield { step: 'change', change: { code: 'ALLOW_KMS', subject, edits } };
 }
 
-function* bootstrap({ roots, described: [first], findings }: Situation): Iterable<Item> {
+function* bootstrap(situation: Situation): Iterable<Item> {
+  const {
+    roots,
+    described: [first],
+    findings,
+  } = situation;
   if (roots.length > 0 || !first?.wasAllowed) return;
   const { replica: machine } = first;
+  if (machine.state === 'onboarding' && differs(situation, machine)) return;
   if (machine.state === 'onboarding' || machine.state === 'unusable') yield { step: 'bootstrap', machine };
   if (machine.state === 'onboarding' && !lacksKeys(machine))
     yield { hold: 'faults', findings: about(findings, 'identity', 'reach') };
@@ -109,21 +142,31 @@ export function* closeWindows({ sources }: Situation): Iterable<Item> {
 }
 
 /** A root has two copies before anybody can ask for a key. A replica under a leaked root stays closed. */
-function* open({ replicas, presence, firstSafeEpoch, hasTwoCopies, canBackUp }: Situation): Iterable<Item> {
-  const closed = replicas
-    .filter(answersOnAdminPort)
-    .filter(({ name, rootEpoch }) => presence.get(name) === 'closed' && rootEpoch >= firstSafeEpoch);
-  if (hasTwoCopies) for (const machine of closed) yield { step: 'bring', machine, to: 'open' };
-  else if (closed.length > 0 && canBackUp) yield { step: 'back-up' };
+function* open(situation: Situation): Iterable<Item> {
+  const { replicas, sources, presence, firstSafeEpoch, hasTwoCopies, canBackUp } = situation;
+  const closedAmong = (some: readonly Replica[]): Replica[] =>
+    some
+      .filter(answersOnAdminPort)
+      .filter(({ name, rootEpoch }) => presence.get(name) === 'closed' && rootEpoch >= firstSafeEpoch);
+  const opening = (machine: Replica): Item => ({ step: 'bring', machine, to: 'open' });
+  if (hasTwoCopies) yield* closedAmong(replicas).map(opening);
+  else if (canBackUp && closedAmong(replicas).length > 0) yield { step: 'back-up' };
+  // The only machine with the root has other holders than the file, so the second copy can come only from a join.
+  else if (!canBackUp && waitingToJoin(situation).length > 0) yield* closedAmong(sources).map(opening);
+}
+
+/** A machine that differs from the file may have a withdrawn holder or a weaker setting. It may only end its set-up. */
+function waitingToJoin(situation: Situation): Replica[] {
+  return (situation.roots.length > 0 ? situation.described : [])
+    .flatMap(({ replica, edits }) => (edits.length === 0 && lacksKeys(replica) ? [replica] : []))
+    .filter((machine) => !differs(situation, machine) || hasKeysInSetup(machine));
 }
 
 function* join(situation: Situation, waits: readonly Wait[]): Iterable<Item> {
-  const { roots, described, findings } = situation;
+  const { findings } = situation;
   const sources = reachableSources(situation);
   const hasSource = sources.filter(serves).some(canHandOver);
-  const waiting = described.flatMap(({ replica, edits }) =>
-    roots.length > 0 && edits.length === 0 && lacksKeys(replica) ? [replica] : [],
-  );
+  const waiting = waitingToJoin(situation);
   const joining = waiting.filter((machine) => hasSource || hasKeysInSetup(machine));
   for (const machine of joining) yield { step: 'join', machine, sources };
   if (joining.length > 0 || waiting.length === 0) return;
@@ -134,7 +177,7 @@ function* join(situation: Situation, waits: readonly Wait[]): Iterable<Item> {
 /** It follows the joins, since a new machine may be meant to replace one that can store no further root. */
 export function* fetch(situation: Situation): Iterable<Item> {
   const sources = reachableSources(situation);
-  const machines = lackingRoots(situation.replicas, sources);
+  const machines = lackingRoots(situation.replicas, sources).filter((machine) => !differs(situation, machine));
   if (machines.length > 0) yield { step: 'fetch', machines, sources };
 }
 
@@ -145,12 +188,13 @@ const reachableSources = ({ sources, presence }: Situation): Replica[] =>
 const showBackup: Rule = ({ isBackupUnknown }) => (isBackupUnknown ? [{ step: 'show-backup' }] : []);
 
 export function* usableMachines(
-  { roots, replicas, findings, differences }: Situation,
+  { roots, replicas, discarded, findings, differences }: Situation,
   waits: readonly Wait[],
 ): Iterable<Item> {
   const unusable = about(findings, 'identity', 'reach').filter(
     ({ subject, remedy }) =>
-      replicas.some(({ name }) => name === subject) && (remedy === 'mend-address' || remedy === 'inspect'),
+      replicas.some((one) => one.name === subject && !discarded.includes(one)) &&
+      (remedy === 'mend-address' || remedy === 'inspect'),
   );
   if (unusable.length > 0 && (roots.length > 0 || waits.length === 0)) yield { hold: 'faults', findings: unusable };
   // A machine gets no keys before the policy in force lists it.
@@ -180,7 +224,7 @@ function* heldVersions({ allowances, hasTwoCopies }: Situation, waits: readonly 
 
 /** Applications leave the outdated machines before those are retired. */
 function* moveNames(
-  { readyWithAllRoots, findings, unlisted, presence }: Situation,
+  { readyWithAllRoots, findings, unlisted, presence, without }: Situation,
   waits: readonly Wait[],
 ): Iterable<Item> {
   const reachable = readyWithAllRoots.filter(({ name }) => presence.get(name) !== 'closed');
@@ -188,7 +232,9 @@ function* moveNames(
     ({ name }) => !findings.some(({ code, subject }) => code === 'REPLACED' && subject === name),
   );
   // A short outage is no reason to move a name, but a retirement is.
-  const isDue = unlisted.length > 0 || about(findings, 'reach', 'health').length === 0;
+  const hasOutage =
+    about(findings, 'reach', 'health').length > 0 || without.some((name) => presence.get(name) === 'unknown');
+  const isDue = unlisted.length > 0 || !hasOutage;
   if (isDue && !waitsForMachines(waits)) yield { step: 'check-names', machines: staying };
 }
 
@@ -215,7 +261,11 @@ function* deleteRetired({ retired, presence }: Situation): Iterable<Item> {
     if (['closed', 'open'].includes(String(presence.get(machine.name)))) yield { step: 'bring', machine, to: 'absent' };
 }
 
-export const MACHINES: readonly Rule[] = [verifiedRoot, stillAllowed, prepare, describe, deploy, identify, allow];
+const allAnswered: Rule = ({ unanswered: findings }) => (findings.length > 0 ? [{ hold: 'unanswered', findings }] : []);
+
+const BEFORE_MACHINES: readonly Rule[] = [verifiedRoot, stillAllowed, platformAnswers];
+const NEW_MACHINES: readonly Rule[] = [prepare, describe, deploy, identify, allow];
+export const MACHINES: readonly Rule[] = [...BEFORE_MACHINES, ...NEW_MACHINES];
 export const COPIES: readonly Rule[] = [closeWindows, open, join, fetch];
 
 /** Each list is the plan of one request. */
@@ -224,7 +274,10 @@ export const RULES = {
     noSecondRoot,
     adopt,
     checkLockouts,
-    ...MACHINES,
+    ...BEFORE_MACHINES,
+    newestFolder,
+    discard,
+    ...NEW_MACHINES,
     bootstrap,
     rightMachines,
     ...COPIES,
@@ -238,6 +291,7 @@ export const RULES = {
     backUp,
     deleteRetired,
     heldVersions,
+    allAnswered,
   ],
   createApps: [
     verifiedRoot,

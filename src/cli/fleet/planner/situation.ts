@@ -9,7 +9,7 @@ import type { PolicyView, Wait } from '../policy/policy.js';
 import type { PreparedRoot } from '../rotation/rotation-advice.js';
 import type { Replica, Serving } from '../state/replicas.js';
 
-/** A machine that the commands have described, and that fleet.toml lists. */
+/** A machine that the commands have described, that fleet.toml lists, and that is not to be discarded. */
 export interface Described {
   readonly replica: Replica;
   readonly measurements: readonly string[];
@@ -26,6 +26,10 @@ export interface Situation {
   readonly without: readonly string[];
   /** The keys of fleet.toml that have changed since a machine was described. */
   readonly changedKeys: readonly string[];
+  /** The names of the described machines that differ from fleet.toml. */
+  readonly differing: readonly string[];
+  /** Those of them that have never served, and are described again. */
+  readonly discarded: readonly Replica[];
   /** Every machine that is not retired. */
   readonly machines: readonly Machine[];
   readonly described: readonly Described[];
@@ -37,6 +41,8 @@ export interface Situation {
   readonly retired: readonly Machine[];
   /** By name, also of retired machines. */
   readonly presence: ReadonlyMap<string, Presence | 'unknown'>;
+  /** A finding for each machine about which the platform has given no answer, unless --without names it. */
+  readonly unanswered: readonly Finding[];
   readonly findings: readonly Finding[];
   /** Those which say that replicas decide by another policy than the one that the commands edit. */
   readonly differences: readonly Finding[];
@@ -59,6 +65,8 @@ export interface Situation {
   /** null if the commands cannot read the policy. */
   readonly allowed: PolicyView | null;
   readonly hasOpenChange: boolean;
+  /** The mark of a leaked root, if the policy can have one and lacks it. */
+  readonly leakMarks: readonly Edit[];
   /** The requests about applications that the policy has not had yet. */
   readonly creations: readonly Edit[];
   readonly allowances: readonly Edit[];
@@ -67,11 +75,11 @@ export interface Situation {
 
 /** Something that the commands do. A command takes each step at most once. */
 export type Step =
-  | { readonly step: 'prepare' | 'check-lockouts' | 'show-backup' | 'back-up' | 'confirm' }
+  | { readonly step: 'prepare' | 'check-folder' | 'check-lockouts' | 'show-backup' | 'back-up' | 'confirm' }
   | { readonly step: 'describe'; readonly entries: readonly ReplicaEntry[] }
   | { readonly step: 'adopt'; readonly entry: ReplicaEntry }
   | { readonly step: 'bring'; readonly machine: Machine | Replica; readonly to: Presence }
-  | { readonly step: 'identify' | 'bootstrap'; readonly machine: Replica }
+  | { readonly step: 'identify' | 'bootstrap' | 'discard'; readonly machine: Replica }
   | { readonly step: 'join'; readonly machine: Replica; readonly sources: readonly Replica[] }
   | { readonly step: 'fetch'; readonly machines: readonly Replica[]; readonly sources: readonly Replica[] }
   | { readonly step: 'close-windows'; readonly machines: readonly Replica[] }
@@ -110,7 +118,7 @@ export type Hold = { readonly mayPass?: true } & (
   | { readonly hold: 'set-up-open' | 'no-source' | 'needs-holders' | 'outdated' | 'too-few-to-retire' }
   | { readonly hold: 'unverified-root'; readonly epoch: number }
   | { readonly hold: 'no-longer-allowed'; readonly machine: Machine }
-  | { readonly hold: 'faults' | 'differences'; readonly findings: readonly Finding[] }
+  | { readonly hold: 'faults' | 'differences' | 'unanswered'; readonly findings: readonly Finding[] }
   | RootHold
 );
 

@@ -7,6 +7,7 @@ import { activateAfterLeak, leaveOldMachines, makeRoot } from '../leak/leak-root
 import { demandOldMachine } from '../leak/leak-source.js';
 import { isReplacingRoot } from '../leak/open-leak.js';
 import { adopt } from '../machines/adoption.js';
+import { discard } from '../machines/discard.js';
 import { bootstrap } from '../machines/first-root.js';
 import { closeHandoverWindows, join, spreadRoots } from '../machines/handover.js';
 import { deviceOf, measurementsOf } from '../machines/machines.js';
@@ -15,7 +16,7 @@ import type { Machines } from '../machines/platform.js';
 import { demandNoLockout } from '../machines/replacement.js';
 import { retire } from '../machines/retire.js';
 import { proposeChange } from '../policy/change-policy.js';
-import { demandNewestFolder } from '../policy/old-folder.js';
+import { demandEveryKmsKnown, demandNewestFolder } from '../policy/old-folder.js';
 import type { Wait } from '../policy/policy.js';
 import {
   activateRoot,
@@ -57,6 +58,10 @@ export async function take(
   switch (step.step) {
     case 'prepare':
       return platform.prepare().then(() => outcome('folder'));
+    case 'check-folder':
+      return demandEveryKmsKnown(run, [...picture.replicas, ...picture.leaving]).then(() => outcome('nothing'));
+    case 'discard':
+      return outcome('replicas', ...(await discard(run, platform, step.machine)));
     case 'check-lockouts':
       return demandNoLockout(run).then(() => outcome('nothing'));
     case 'adopt':

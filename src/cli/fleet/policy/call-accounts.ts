@@ -1,6 +1,7 @@
 // For `dstack chain check --explain` in a fleet's folder: names the values of each call, or says that nothing here does.
 import { PLATFORM_NAMES, platformOf, type TeeVariant } from '../../../attestation/tee-variant.js';
 import { type AbiValue, type Hex, ZERO_HASH } from '../../../kms/policy/chain/abi.js';
+import { removedEntries } from '../../chain/contract-history.js';
 import type { Account, Accountant } from '../../chain/explain.js';
 import { inParallel } from '../../chain/in-parallel.js';
 import {
@@ -14,7 +15,7 @@ import {
 } from '../../chain/known-calls.js';
 import { Plan } from '../../chain/plan.js';
 import { hashOfRoot } from '../../chain/roots.js';
-import { kmsRows } from '../../chain/rows.js';
+import { isSameEntry, kmsRows } from '../../chain/rows.js';
 import { type FleetFile, readFleetFile } from '../../shared/fleet-file/fleet-file.js';
 import { trustedRoots } from '../../shared/fleet-folder/roots.js';
 import { readApps } from '../folder/apps.js';
@@ -26,6 +27,8 @@ import { type Answer, FolderProofs, type Proof } from './folder-proofs.js';
 interface Books {
   readonly fleet: FleetFile;
   readonly plan: Plan;
+  /** For searches whose findings are no part of the report. */
+  readonly search: Plan;
   readonly proofs: FolderProofs;
   /** The applications of the fleet file that have a contract. */
   readonly apps: ReadonlyMap<Hex, Proof>;
@@ -53,24 +56,23 @@ const stated = (what: string, name: string, isSo: boolean): Account =>
 
 export async function accountantOf(file: string, plan: Plan): Promise<Accountant> {
   const fleet = readFleetFile(file);
-  const books = { fleet, plan, proofs: new FolderProofs(fleet), apps: await applicationsOf(fleet, plan) };
+  const search = new Plan(plan.view, plan.quorum, plan.events, undefined);
+  const books = { fleet, plan, search, proofs: new FolderProofs(fleet), apps: await applicationsOf(fleet, search) };
   return async ({ to, data }) => {
     const entry = entryChangeIn(data);
     if (to === plan.view.config.kmsContract)
-      return entry === null ? byChecks(ofKms(books), data) : [await ofEntry(books, entry, '')];
+      return entry === null ? byChecks(ofKms(books), data) : ofEntry(books, to, entry, '');
     if (plain(to) === fleet.timelock?.address) return byChecks(ofTimelock(fleet.timelock.delay), data);
     const app = books.apps.get(to);
     const ofCall =
-      entry === null ? byChecks(ofApp(fleet, app?.name ?? ''), data) : ofEntry(books, entry, app?.name ?? '');
+      entry === null ? byChecks(ofApp(fleet, app?.name ?? ''), data) : ofEntry(books, to, entry, app?.name ?? '');
     const named = app === undefined ? UNKNOWN : { ...app, name: `the application ${app.name}` };
-    return [account('contract', named, entry?.adds === false), ...[await ofCall].flat()];
+    return [account('contract', named, entry?.adds === false), ...(await ofCall)];
   };
 }
 
 /** The chain shows under which name an application was created, so apps.json need not be believed. */
-async function applicationsOf(fleet: FleetFile, { view, quorum, events }: Plan): Promise<Map<Hex, Proof>> {
-  // The findings of this search are no part of the report.
-  const plan = new Plan(view, quorum, events, undefined);
+async function applicationsOf(fleet: FleetFile, plan: Plan): Promise<Map<Hex, Proof>> {
   const apps = await inParallel(fleet.apps, async ({ name, id }): Promise<[Hex, Proof][]> => {
     const found = id === null ? await findOrCreate(plan, await kmsRows(plan), fleet, name) : (`0x${id}` as const);
     const source = id === null ? 'created under that name for the owner of DstackKms' : 'stated in the fleet file';
@@ -87,7 +89,8 @@ async function byChecks(checks: Checks, data: Hex): Promise<readonly Account[]> 
   return [account('call', UNKNOWN)];
 }
 
-async function ofEntry({ proofs }: Books, { list, value, adds }: EntryChange, app: string): Promise<Account> {
+async function ofEntry({ proofs, search }: Books, to: Hex, entry: EntryChange, app: string): Promise<Account[]> {
+  const { list, value, adds } = entry;
   const prove = {
     osImage: () => proofs.osImage(plain(value)),
     mrAggregated: () => proofs.kms(plain(value)),
@@ -95,7 +98,9 @@ async function ofEntry({ proofs }: Books, { list, value, adds }: EntryChange, ap
     composeHash: () => proofs.version(app, plain(value)),
     device: () => UNKNOWN,
   }[list.option];
-  return account(list.name, await prove(), !adds);
+  const removal = adds ? removedEntries(await search.historyOf(to)).find((one) => isSameEntry(one, entry)) : undefined;
+  const says = `That ${list.name} was REVOKED in block ${removal?.block}, and this call allows it again.`;
+  return [account(list.name, await prove(), !adds), ...(removal ? [{ status: 'warning', says } as const] : [])];
 }
 
 function ofKms(books: Books): Checks {

@@ -7,16 +7,19 @@ import { addEntries } from '../../chain/add-entries.js';
 import { listAllowed } from '../../chain/allowed-entries.js';
 import { isApplication, registerApp } from '../../chain/application.js';
 import { cancelAdditions } from '../../chain/cancellations.js';
+import { removedEntries } from '../../chain/contract-history.js';
 import { inParallel } from '../../chain/in-parallel.js';
 import { findOrCreateApp } from '../../chain/new-application.js';
 import type { Plan } from '../../chain/plan.js';
 import { removeEntries } from '../../chain/remove-entries.js';
 import { appRows, type Rows } from '../../chain/rows.js';
 import type { FleetFile } from '../../shared/fleet-file/fleet-file.js';
+import { versionName } from '../apps/version-name.js';
 import { readApps } from '../folder/apps.js';
 import { refused } from '../run.js';
 import { ownerOf } from './chain-owner.js';
 import type { EditOf } from './change.js';
+import type { AppVersions } from './policy.js';
 
 const VARIANTS = Object.keys(PLATFORM_NAMES) as TeeVariant[];
 const ANY_PLATFORM = contractFunction<[], boolean>('allowAnyTeeVariant()', 'bool')();
@@ -65,7 +68,7 @@ export async function planVersion(
   // Nothing shows the pin of an enclave, but no image from before a root can have that root's pin.
   if (isForNextRoot && (await plan.historyOf(appId)).changes.some(({ adds, value }) => adds && value === hash))
     throw refused(
-      `${name}@${edit.number} was allowed before root epoch ${rootEpoch}, so it cannot pin that root. Revoke it, and build ${name} again`,
+      `${versionName(name, edit)} was allowed before root epoch ${rootEpoch}, so it cannot pin that root. Revoke it, and build ${name} again`,
     );
   await addEntries(plan, rows, { osImage });
   if (isForNextRoot) await addEntries(plan, rows, { rootEpoch, osImage }, isNewRoot);
@@ -91,18 +94,28 @@ export async function planRemoval(
   const hashes =
     edit.kind === 'remove-version'
       ? [edit.composeHash]
-      : [...new Set([...edit.known, ...(await versionsOf(plan, appId)).all]).difference(new Set(edit.kept))];
+      : [...new Set([...edit.known, ...(await presentVersions(plan, appId))]).difference(new Set(edit.kept))];
   const options = { appId, composeHash: hashes.toSorted().map(prefixed) };
   await removeEntries(plan, await appRows(plan, appId), options);
   await cancelAdditions(plan, options);
 }
 
-/** Searches the events for the versions that are listed in any app epoch, and with `all` also for those that wait. */
-async function versionsOf(plan: Plan, appId: Hex): Promise<Record<'listed' | 'all', string[]>> {
+/** Searches the events. A version counts as listed in any app epoch. */
+async function versionsIn(plan: Plan, appId: Hex): Promise<AppVersions> {
   const { entries } = await listAllowed(plan, await appRows(plan, appId));
   const versions = entries.filter(({ option }) => option === '--compose-hash');
-  const hashesOf = (some: typeof versions): string[] => some.map(({ value }) => value.slice(2));
-  return { listed: hashesOf(versions.filter(({ epochs }) => epochs.length > 0)), all: hashesOf(versions) };
+  const hashesOf = (some: readonly { readonly value: Hex }[]): string[] => some.map(({ value }) => value.slice(2));
+  return {
+    listed: hashesOf(versions.filter(({ epochs }) => epochs.length > 0)),
+    queued: hashesOf(versions.filter(({ epochs }) => epochs.length === 0)),
+    removed: hashesOf(removedEntries(await plan.historyOf(appId)).filter(({ list }) => list.option === 'composeHash')),
+    osImages: [],
+  };
+}
+
+async function presentVersions(plan: Plan, appId: Hex): Promise<string[]> {
+  const { listed, queued } = await versionsIn(plan, appId);
+  return [...listed, ...queued];
 }
 
 /** The ids of the applications that have a version, or are about to, apart from those with these ids. */
@@ -112,29 +125,29 @@ export async function otherApplications(plan: Plan, { contract }: Rows, known: r
   const found = await inParallel(others, async (id) => {
     // A contract with rules of its own has no list that could show it to be empty.
     const hasLists = (await plan.view.head.probe(id, APP.allowAnyDevice)) !== null;
-    return hasLists && (await versionsOf(plan, id)).all.length === 0 ? [] : [id.slice(2)];
+    return hasLists && (await presentVersions(plan, id)).length === 0 ? [] : [id.slice(2)];
   });
   return found.flat();
 }
 
-/** The listed versions of the applications that the folder has named, and a doubt about each that may run anywhere. */
+/** The versions of the applications that the folder has named, and a doubt about each that may run anywhere. */
 export async function readApplications(plan: Plan, fleet: FleetFile) {
   const apps = await inParallel(readApps(fleet), async ([name, { id }]) => {
-    const { listed } = await versionsOf(plan, prefixed(id));
-    const anywhere = listed.length > 0 ? await plan.view.head.probe(prefixed(id), ANY_PLATFORM) : false;
+    const versions = await versionsIn(plan, prefixed(id));
+    const anywhere = versions.listed.length > 0 ? await plan.view.head.probe(prefixed(id), ANY_PLATFORM) : false;
     const remedy =
       anywhere === null
         ? 'Its contract cannot list platforms'
         : `Run \`dstack fleet allow ${name}\`, which confines it`;
     return {
       id,
-      listed,
+      versions,
       doubts:
         anywhere === false ? [] : [`a copy of ${name} gets its keys on every platform that the KMS serves. ${remedy}`],
     };
   });
   return {
-    versions: new Map(apps.map(({ id, listed }) => [id, listed])),
+    versions: new Map(apps.map(({ id, versions }) => [id, versions])),
     doubts: apps.flatMap(({ doubts }) => doubts),
   };
 }

@@ -116,6 +116,7 @@ async function planEdit(plan: Plan, rows: Rows, fleet: FleetFile, edit: Edit, al
       return;
     case 'stay-all':
     case 'set-app-epoch':
+    case 'mark-root-leak':
     case 'mark-app-leak':
     case 'remove-leaked-versions':
     case 'revoke-versions':
@@ -151,11 +152,13 @@ async function carryOver(plan: Plan, rows: Rows, edit: EditOf<'carry-over'>, isN
   await addEntries(plan, rows, { rootEpoch: edit.epoch, osImage, mrAggregated, kmsDevice }, isNew);
 }
 
-/** Searches the events for the KMSs that any root epoch lists, or that a waiting operation would add. */
+/** Searches the events for the KMSs, OS images and devices that any root epoch lists, or that a waiting operation would add. */
 export async function allowedKmss(plan: Plan, rows: Rows) {
   const { entries, isComplete } = await listAllowed(plan, rows);
   const kmss = entries
     .filter(({ option }) => option === '--mr-aggregated')
     .map(({ value, epochs }) => ({ measurement: value.slice(2), isInForce: epochs.includes(Number(rows.current)) }));
-  return { kmss, isComplete };
+  const valuesOf = (wanted: string): string[] =>
+    entries.flatMap(({ option, value }) => (option === wanted ? [value.slice(2)] : []));
+  return { kmss, osImages: valuesOf('--os-image'), kmsDevices: valuesOf('--kms-device'), isComplete };
 }

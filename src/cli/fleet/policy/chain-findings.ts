@@ -30,8 +30,11 @@ export async function chainFindings(
   }
 }
 
-function* kmsFindings({ fleet, machines, replicas, retired, otherKmss }: Picture, view: PolicyView): Iterable<Finding> {
-  const expected = [...machines, ...replicas].flatMap(measurementsOf).concat(otherKmss);
+function* kmsFindings(
+  { fleet, machines, replicas, retired, acknowledged }: Picture,
+  view: PolicyView,
+): Iterable<Finding> {
+  const expected = [...machines, ...replicas].flatMap(measurementsOf).concat(acknowledged);
   for (const measurement of measurementsIn(view).filter((one) => !expected.includes(one))) {
     const machine = retired.find((one) => measurementsOf(one).includes(measurement));
     if (machine === undefined) yield unknownKmsFinding(fleet, measurement);

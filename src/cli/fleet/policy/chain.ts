@@ -1,24 +1,28 @@
 // The policy in a contract. The commands only read the chain, and write the files that its owners send.
 import type { ChainConfig } from '../../../kms/config/chain-config.js';
 import { ZERO_HASH } from '../../../kms/policy/chain/abi.js';
+import { describeCalls } from '../../chain/describe.js';
 import { inParallel } from '../../chain/in-parallel.js';
 import { LISTS } from '../../chain/known-calls.js';
 import { withPlan } from '../../chain/newest-plan.js';
 import type { Plan } from '../../chain/plan.js';
 import { publishedRoots } from '../../chain/roots.js';
 import { appRows, isListed, kmsRows, type Rows } from '../../chain/rows.js';
+import { idOf } from '../../chain/timelock.js';
 import type { FleetFile } from '../../shared/fleet-file/fleet-file.js';
 import { rootFile } from '../../shared/fleet-folder/paths.js';
 import { SEE_DISKS } from '../../shared/project/new-keys.js';
 import { shellWord } from '../../shell-word.js';
 import { finding } from '../finding.js';
+import { readApps } from '../folder/apps.js';
+import { readChanges } from '../folder/changes.js';
 import { readMachines } from '../folder/machines.js';
 import { measurementsOf } from '../machines/machines.js';
 import { refused, type Run } from '../run.js';
 import { readApplications } from './chain-apps.js';
 import { askAboutOwner, doubtsAboutOwner, withOwnersEdits } from './chain-owner.js';
 import { allowedKmss } from './chain-calls.js';
-import { fatesOf, isOpen } from './chain-fates.js';
+import { fatesOf, isOpen, proposalOf } from './chain-fates.js';
 import { proposeOnChain } from './chain-proposal.js';
 import { waitFor } from './chain-waits.js';
 import { type Change, type Edit, inWords } from './change.js';
@@ -63,7 +67,7 @@ async function hasLists(plan: Plan): Promise<boolean> {
 async function read(plan: Plan, fleet: FleetFile, whole: boolean): Promise<PolicyView> {
   const rows = await kmsRows(plan);
   const keys = (await publishedRoots(plan)).map(({ k256 }) => k256.slice(2));
-  const found = whole ? await allowedKmss(plan, rows) : { kmss: [], isComplete: false };
+  const found = whole ? await allowedKmss(plan, rows) : { kmss: [], osImages: [], kmsDevices: [], isComplete: false };
   const kmss = [...found.kmss, ...(await knownKmss(plan, rows, fleet))];
   const apps = whole ? await readApplications(plan, fleet) : { versions: new Map(), doubts: [] };
   return {
@@ -71,6 +75,9 @@ async function read(plan: Plan, fleet: FleetFile, whole: boolean): Promise<Polic
     kmss: [...new Map(kmss.map((one) => [one.measurement, one])).values()],
     changes: whole ? await changesOf(plan, fleet) : [],
     versions: apps.versions,
+    osImages: found.osImages,
+    kmsDevices: found.kmsDevices,
+    foreignOperations: whole ? await foreignOperations(plan, fleet) : [],
     hasApplications: false,
     doubts: whole ? [...(await doubtsAboutOwner(plan, fleet)), ...apps.doubts] : [],
     isComplete: found.isComplete && (await plan.gaps()).length === 0,
@@ -83,6 +90,22 @@ async function knownKmss(plan: Plan, { current }: Rows, fleet: FleetFile): Promi
   const measurements = [...readMachines(fleet), ...readMachines(fleet, 'retired')].flatMap(measurementsOf);
   const listed = await inParallel(measurements, (measurement) => lists(plan, measurement, current));
   return measurements.filter((_, at) => listed[at] === true).map((measurement) => ({ measurement, isInForce: true }));
+}
+
+async function foreignOperations(plan: Plan, fleet: FleetFile): Promise<PolicyView['foreignOperations']> {
+  const own = new Set(readChanges(fleet).map((record) => idOf(proposalOf(record))));
+  const contracts = [
+    plan.view.config.kmsContract,
+    ...[...readApps(fleet).values()].map(({ id }) => `0x${id}` as const),
+  ];
+  const waiting = (await plan.timelocks.governing(...contracts)).flatMap((timelock) => timelock.waiting);
+  return inParallel(
+    waiting.filter(({ id }) => !own.has(id)),
+    async (operation) => ({
+      id: operation.id.slice(2),
+      says: (await describeCalls(plan.scope, operation)).map(({ says }) => says).join('; '),
+    }),
+  );
 }
 
 async function changesOf(plan: Plan, fleet: FleetFile): Promise<ProposedChange[]> {

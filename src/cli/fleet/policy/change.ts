@@ -3,6 +3,7 @@ import { z } from 'zod';
 import { perObject } from '../../../lib/async/per-object.js';
 import { PLATFORMS } from '../../../attestation/tee-variant.js';
 import type { Root } from '../../shared/fleet-folder/roots.js';
+import { versionName } from '../apps/version-name.js';
 import type { Code } from '../finding.js';
 
 const hexText = z.string().regex(/^[0-9a-f]*$/);
@@ -11,7 +12,7 @@ const epoch = z.int().min(0);
 const rootKeys = z.object({ caPubkey: hexText, k256Pubkey: hexText });
 /** `after` is the number of the last change before the request. No cancellation up to that one counts against it. */
 const ofApp = { name: z.string(), appId: hexText, after: z.int() };
-const ofVersion = { ...ofApp, number: z.int(), composeHash: hexText };
+const ofVersion = { ...ofApp, composeHash: hexText };
 
 export const editSchema = z.discriminatedUnion('kind', [
   z.object({
@@ -41,6 +42,8 @@ export const editSchema = z.discriminatedUnion('kind', [
     knownApps: hashes.optional(),
   }),
   z.object({ kind: z.literal('withdraw-root'), epoch }),
+  /** Stops the sealing of secrets to the roots up to this one, until the next is activated. A contract cannot. */
+  z.object({ kind: z.literal('mark-root-leak'), epoch }),
   /** Keeps every application on the current root, apart from those with these ids. */
   z.object({ kind: z.literal('stay-all'), except: hashes }),
   /** Until this root epoch is current, it ends all stays, and withdraws a root that a store has prepared for it. */
@@ -125,6 +128,8 @@ function editInWords(edit: Edit): string {
       return `activate root epoch ${edit.epoch}`;
     case 'withdraw-root':
       return `withdraw the root that was prepared as epoch ${edit.epoch}`;
+    case 'mark-root-leak':
+      return `mark root epoch ${edit.epoch} as leaked`;
     case 'stay-all':
       return 'let every application stay on its root';
     case 'end-stays':
@@ -140,9 +145,9 @@ function editInWords(edit: Edit): string {
     case 'create-app':
       return `create ${edit.name}`;
     case 'allow-version':
-      return `allow ${edit.name}@${edit.number} on ${edit.platforms.join(', ')}`;
+      return `allow ${versionName(edit.name, edit)} on ${edit.platforms.join(', ')}`;
     case 'remove-version':
-      return `revoke ${edit.name}@${edit.number}`;
+      return `revoke ${versionName(edit.name, edit)}`;
     case 'remove-other-versions':
       return `revoke every ${edit.kept.length > 0 ? 'earlier ' : ''}version of ${edit.name}`;
     case 'accept-ownership':

@@ -12,6 +12,7 @@ import { HERE, rootFile } from '../../shared/fleet-folder/paths.js';
 import { recordsOf } from '../../shared/fleet-folder/records.js';
 import { trustedRoots } from '../../shared/fleet-folder/roots.js';
 import { APP_COMPOSE, firstAppId } from '../../shared/project/project.js';
+import { versionName } from '../apps/version-name.js';
 import { enclaveHash } from '../apps/versions.js';
 import { osImagesBeside, readApps, readManifestOf, type Version, versionFolder } from '../folder/apps.js';
 import { appComposeFile, type Machine, readAppComposeOf, readEvidenceOf, readMachines } from '../folder/machines.js';
@@ -158,17 +159,20 @@ export class FolderProofs {
     const versions = readApps(this.#fleet).get(app)?.versions ?? [];
     return versions
       .filter(({ composeHash }) => composeHash === value)
-      .map((version) => [`${app}@${version.number}`, () => this.#versionOf(app, version)]);
+      .map((version) => [versionName(app, version), () => this.#versionOf(app, version)]);
   }
 
-  async #versionOf(app: string, { number, composeHash }: Version): Promise<Omit<Proof, 'name'>> {
-    const fleet = this.#fleet;
+  async #versionOf(app: string, version: Version): Promise<Omit<Proof, 'name'>> {
+    const [fleet, { composeHash }] = [this.#fleet, version];
     const entry = fleet.apps.find(({ name }) => name === app);
     if (entry?.kind === 'enclave') {
       if ((await enclaveHash(entry.file)) !== composeHash) throw refused(`${entry.file} has another hash`);
       return { source: `measured from ${entry.file}, which does not show the root that it pins` };
     }
-    const [manifest, file] = [readManifestOf(fleet, app, number), `${versionFolder(HERE, app, number)}/${APP_COMPOSE}`];
+    const [manifest, file] = [
+      readManifestOf(fleet, app, version),
+      `${versionFolder(HERE, app, version)}/${APP_COMPOSE}`,
+    ];
     if (manifest === null) throw refused(`${file} is missing`);
     const { hash, keyProviderId } = readCompose(manifest);
     if (hex(hash) !== composeHash) throw refused(`${file} has another hash`);

@@ -1,5 +1,5 @@
-// An old copy of a fleet's folder lacks the newest machines. A store shows that in every picture, and a contract only to a search.
-import { Stopped } from '../finding.js';
+// An old copy of a fleet's folder lacks the newest machines, which the policy has.
+import { finding, POLICY, Stopped } from '../finding.js';
 import { readMachines } from '../folder/machines.js';
 import { unknownKmsFinding } from '../judge/policy.js';
 import { measurementsOf } from '../machines/machines.js';
@@ -7,14 +7,26 @@ import type { Run } from '../run.js';
 import type { Replica } from '../state/replicas.js';
 import { isOnChain } from './by-hand.js';
 import { readPolicy } from './change-policy.js';
-import { measurementsIn } from './policy.js';
+import { measurementsIn, type PolicyView } from './policy.js';
 
-/** @throws Stopped if the contract allows a KMS that neither the folder nor --without names */
-export async function demandNewestFolder(run: Run, replicas: readonly Replica[]): Promise<void> {
-  const { fleet, otherKmss = [] } = run;
-  if (!isOnChain(fleet)) return;
+/** @throws Stopped if the policy allows a KMS that neither the folder nor --without names */
+function demandKnown({ fleet, acknowledged = [] }: Run, replicas: readonly Replica[], view: PolicyView | null): void {
   const known = [...readMachines(fleet), ...readMachines(fleet, 'retired'), ...replicas].flatMap(measurementsOf);
-  const unknown = new Set(measurementsIn(await readPolicy(run, true))).difference(new Set([...known, ...otherKmss]));
+  const unknown = new Set(measurementsIn(view)).difference(new Set([...known, ...acknowledged]));
   const findings = [...unknown].map((one) => unknownKmsFinding(fleet, one));
   if (findings.length > 0) throw new Stopped('REFUSED', findings, 'this folder may be an old copy:');
+}
+
+/** For a contract, which shows its KMSs only to a search. The judge finds those of a store in every picture. */
+export async function demandNewestFolder(run: Run, replicas: readonly Replica[]): Promise<void> {
+  if (isOnChain(run.fleet)) demandKnown(run, replicas, await readPolicy(run, true));
+}
+
+/** Comes before a machine is created, allowed or joined, under any policy that the commands can read. */
+export async function demandEveryKmsKnown(run: Run, replicas: readonly Replica[]): Promise<void> {
+  const view = await readPolicy(run, true);
+  demandKnown(run, replicas, view);
+  if (!isOnChain(run.fleet) || view?.isComplete !== false || run.withoutPolicy) return;
+  const text = `no machine is added, since the contract's events were not searched completely, and this folder may lack a colleague's machines. Repeat this command. If you are sure that this folder is the newest, add --without ${POLICY}`;
+  throw new Stopped('UNAVAILABLE', [finding('POLICY_NOT_CHECKED', POLICY, text)]);
 }

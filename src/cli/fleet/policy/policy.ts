@@ -33,8 +33,14 @@ export interface PolicyView {
   readonly kmss: readonly AllowedKms[] | null;
   /** The changes that this folder has proposed, the oldest first. Only a whole view of a chain has any. */
   readonly changes: readonly ProposedChange[];
-  /** The allowed versions of the applications that the folder has named, by id. A chain shows them only in a whole view. */
-  readonly versions: ReadonlyMap<string, readonly string[]>;
+  /** Those of the applications that the folder has named, by id. A chain shows this and the next three only in a whole view. */
+  readonly versions: ReadonlyMap<string, AppVersions>;
+  /** The OS images that are allowed for every application, or are about to be. */
+  readonly osImages: readonly string[];
+  /** The same for the devices of KMSs. A store has none here, since its list only narrows what the fleet allows. */
+  readonly kmsDevices: readonly string[];
+  /** The operations that wait in a timelock, and that this folder has not proposed. */
+  readonly foreignOperations: readonly { readonly id: string; readonly says: string }[];
   /** True if it has an application that a KMS would refuse to make a first root for. */
   readonly hasApplications: boolean;
   /** Weak spots in who may change the policy, and how. */
@@ -44,6 +50,22 @@ export interface PolicyView {
   /** True if an application can stay on its root when the next one is activated. */
   readonly canStay: boolean;
 }
+
+export interface AppVersions {
+  /** The compose hashes that are allowed. */
+  readonly listed: readonly string[];
+  /** Those that a waiting operation would allow. */
+  readonly queued: readonly string[];
+  /** Those that a contract has allowed, and no longer does. */
+  readonly removed: readonly string[];
+  /** The OS images that a store allows for this application alone. */
+  readonly osImages: readonly string[];
+}
+
+export const NO_VERSIONS: AppVersions = { listed: [], queued: [], removed: [], osImages: [] };
+
+export const versionsOf = (view: PolicyView | null, appId: string): AppVersions =>
+  view?.versions.get(appId) ?? NO_VERSIONS;
 
 export interface AllowedKms {
   readonly measurement: string;

@@ -7,6 +7,7 @@ import { addPlatforms } from '../../policy/platforms.js';
 import type { FleetFile } from '../../shared/fleet-file/fleet-file.js';
 import { recordsOf } from '../../shared/fleet-folder/records.js';
 import { trustedRoots } from '../../shared/fleet-folder/roots.js';
+import { versionName } from '../apps/version-name.js';
 import type { EditOf } from './change.js';
 
 /** It follows from the first root and the name, so a lost folder loses no id, and no two fleets share one. */
@@ -18,13 +19,13 @@ export function idOfName(fleet: FleetFile, name: string): string {
 
 /** Returns a note if that has ended the application's stay. The caller checks that no enclave's image is shared. */
 export function allowVersion(fleet: FleetFile, policy: PolicyDocument, edit: EditOf<'allow-version'>): string[] {
-  const { name, number, appId, composeHash, platforms, gcpProjects } = edit;
+  const { name, appId, composeHash, platforms, gcpProjects } = edit;
   const entry = policy.apps(appId)[0] ?? ['apps', appId];
   const isNew = policy.get(entry) === undefined;
   const lists = [[...entry, 'leak', 'composeHashes'], ['leakedComposeHashes']];
   if (lists.some((list) => policy.lists(list, composeHash)) || recordsOf(fleet).leakedVersions.includes(composeHash))
     throw refused(
-      `${name}@${number} had keys that leaked, and gets nothing again: change the application, so that its hash is new`,
+      `${versionName(name, edit)} had keys that leaked, and gets nothing again: change the application, so that its hash is new`,
     );
   policy.add([...entry, 'composeHashes'], composeHash);
   for (const image of edit.osImages) policy.add([...entry, 'osImages'], image);

@@ -25,7 +25,7 @@ import { finding } from '../finding.js';
 import { demandPlatformAllowed } from '../machines/platforms.js';
 import { type Change, type Edit, type EditOf, inWords, removesVersions, withValues } from './change.js';
 import { demandKmssKnown } from './known-kmss.js';
-import type { Policy, PolicyView, Progress } from './policy.js';
+import { NO_VERSIONS, type Policy, type PolicyView, type Progress } from './policy.js';
 import { replicasBehind } from './replicas-behind.js';
 import { allowVersion, idOfName, removeVersions } from './store-apps.js';
 
@@ -40,8 +40,15 @@ async function read(place: string): Promise<PolicyView> {
     kmss: kms && kms.mrAggregated.map((measurement) => ({ measurement, isInForce: true })),
     changes: [],
     versions: new Map(
-      [...(apps ?? [])].flatMap(([id, entry]) => (typeof entry === 'string' ? [] : [[id, entry.composeHashes]])),
+      [...(apps ?? [])].flatMap(([id, entry]) =>
+        typeof entry === 'string'
+          ? []
+          : [[id, { ...NO_VERSIONS, listed: entry.composeHashes, osImages: entry.osImages }]],
+      ),
     ),
+    osImages: general?.osImages ?? [],
+    kmsDevices: [],
+    foreignOperations: [],
     hasApplications: Boolean(apps?.size),
     doubts: [],
     isComplete: general !== null && kms !== null,
@@ -112,7 +119,12 @@ function make(fleet: FleetFile, policy: PolicyDocument, edit: Edit): string[] | 
       return registerRoot(policy, edit.epoch, edit.root);
     case 'activate-root':
       if (currentRootEpoch(policy) < edit.epoch) demandKmssKnown(fleet, edit, allowedKmss(policy));
+      // From now on the new root itself records the leak.
+      if ((partOf(policy, 'general').leakedRootEpoch ?? Infinity) < edit.epoch)
+        policy.set(['leakedRootEpoch'], undefined);
       return activateRoot(policy, edit.epoch);
+    case 'mark-root-leak':
+      return policy.set(['leakedRootEpoch'], edit.epoch);
     case 'withdraw-root':
       return withdrawRoot(policy, edit.epoch);
     case 'stay-all':

@@ -145,7 +145,7 @@ export async function activateRoot(
   const machines = [...readMachines(run.fleet), ...replicas, ...readMachines(run.fleet, 'retired')];
   const edits = [
     ...allowancesDue(run, epoch),
-    activation(epoch, root, [...machines.flatMap(measurementsOf), ...(run.otherKmss ?? [])]),
+    activation(epoch, root, [...machines.flatMap(measurementsOf), ...(run.acknowledged ?? [])]),
   ];
   await changePolicy(run, { code: 'ACTIVATE_ROOT', subject: String(epoch), edits }, () =>
     namesOfReplicasWhere(run, ({ rootEpoch }) => rootEpoch !== epoch),

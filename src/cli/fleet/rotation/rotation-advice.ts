@@ -44,7 +44,7 @@ export function reportStranded(
 ): PersonMustAct {
   const { epoch, picture, stranded, backupAdvice, tokenKeys } = prepared;
   // The command makes its checks of token keys and unknown KMSs only when it activates the root itself.
-  const unknownKmss = unknownMeasurements(picture).filter((one) => !picture.otherKmss.includes(one));
+  const unknownKmss = unknownMeasurements(picture).filter((one) => !picture.acknowledged.includes(one));
   const command = `The command that activates it in the policy is \`dstack policy activate-root --root-epoch ${epoch} ${policyOptions(fleet)}\`. It stops for machines that would not boot, unless you add --fresh-disk.`;
   const override = [
     backupAdvice,

@@ -81,7 +81,7 @@ export interface AwaitingLogs {
 export interface Picture {
   readonly fleet: FleetFile;
   readonly without: readonly string[];
-  readonly otherKmss: readonly string[];
+  readonly acknowledged: readonly string[];
   /** The replicas that fleet.toml lists, unless they are new or left out. */
   readonly replicas: readonly Replica[];
   /** The replicas that fleet.toml no longer lists, and that are not retired yet. */
@@ -136,7 +136,7 @@ export interface Picture {
  * gather.
  */
 export async function observe(run: Run): Promise<Picture> {
-  const { fleet, without, otherKmss = [] } = run;
+  const { fleet, without, acknowledged = [] } = run;
   const records = recordsOf(fleet);
   const { leak } = records;
   // A database can change at any time, so it is read both before and after the replicas are asked.
@@ -150,7 +150,7 @@ export async function observe(run: Run): Promise<Picture> {
   return {
     fleet,
     without,
-    otherKmss,
+    acknowledged,
     replicas,
     leaving,
     machines,

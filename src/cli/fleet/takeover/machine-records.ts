@@ -44,7 +44,7 @@ export async function verifyMachines(run: Run, folder: GuideFolder, ask: typeof 
   const verified: Verified[] = [];
   for (const name of machineNames(folder)) {
     const entry = fleet.replicas.find((one) => one.name === name);
-    const exists = (await project.instance(name)) !== undefined;
+    const exists = (await project.instance({ name })) !== undefined;
     if (entry === undefined && exists && !without.includes(name))
       throw refused(
         `the machine ${name} exists, and ${fleet.path} does not list it.`,

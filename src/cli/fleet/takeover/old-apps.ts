@@ -11,8 +11,9 @@ import { editToml } from '../../shared/fleet-file/toml-edit.js';
 import { namedFileExists } from '../../shared/fleet-folder/named-files.js';
 import type { Root } from '../../shared/fleet-folder/roots.js';
 import { APP_COMPOSE } from '../../shared/project/project.js';
+import { shortHash } from '../apps/version-name.js';
 import { enclaveHash } from '../apps/versions.js';
-import { type App, saveApps, type Version } from '../folder/apps.js';
+import { type App, newApp, saveApps, type Version } from '../folder/apps.js';
 import type { GuideFolder } from '../folder/guide-folder.js';
 import type { PolicyView } from '../policy/policy.js';
 import { refused } from '../run.js';
@@ -62,13 +63,14 @@ export async function recordVersions(
   for (const entry of fleet.apps) {
     const { name, id } = entry;
     const found = await versionInFiles(folder, entry);
-    if (id === null || found === null || !allowed.get(id)?.includes(found.facts.composeHash)) continue;
+    if (id === null || found === null || !allowed.get(id)?.listed.includes(found.facts.composeHash)) continue;
     const rootEpoch = roots.findIndex(({ ca_pubkey }) => ca_pubkey === found.pin);
     const root = roots[rootEpoch]?.k256_pubkey;
     if (root === undefined) continue;
-    const version = { number: 1, ...found.facts, gcpProjects: null, rootEpoch, root, wasAllowed: true, request: null };
-    if (found.manifest !== undefined) await folder.saveForApp(name, `1/${APP_COMPOSE}`, found.manifest);
-    apps.push([name, { id, versions: [version], revocation: null }]);
+    const version = { ...found.facts, gcpProjects: null, rootEpoch, root, wasAllowed: true, request: null };
+    if (found.manifest !== undefined)
+      await folder.saveForApp(name, `${shortHash(version.composeHash)}/${APP_COMPOSE}`, found.manifest);
+    apps.push([name, { ...newApp(id), versions: [version] }]);
   }
   await saveApps(fleet, apps);
 }

@@ -235,9 +235,12 @@ export function saveAppEpochs(
   return write(join(fleet.directory, APP_EPOCHS), { apps: Object.fromEntries(apps), preparation });
 }
 
+export const hideSecretsFromGit = (fleet: Folder): Promise<void> =>
+  keep(join(secretsFolder(fleet), '.gitignore'), '*\n');
+
 export async function saveToken(fleet: Folder, text: string, firstEpoch: number, count: number): Promise<TokenFile> {
   const path = join(secretsFolder(fleet), `admin-${firstEpoch}${count === 1 ? '' : `_${count}`}.token`);
-  await keep(join(secretsFolder(fleet), '.gitignore'), '*\n');
+  await hideSecretsFromGit(fleet);
   await keep(path, `${text}\n`, 0o600);
   return { path, text, hash: tokenHashOf(text), firstEpoch, count };
 }

@@ -18,7 +18,7 @@ let firstKey = '';
 /** The practice fleet has one platform, so the contract is asked about the others as a KMS would ask it. */
 async function decisionOn(teeVariant: string) {
   const others = { instanceId: '', deviceId: '', mrAggregated: '', mrSystem: '', tcbStatus: '', advisoryIds: [] };
-  const info = { ...others, ...workloads.identityOf('web@1'), osImageHash: hex(practice.workspace.image), teeVariant };
+  const info = { ...others, ...workloads.identityOf('web#1'), osImageHash: hex(practice.workspace.image), teeVariant };
   const call = epochCall({ as: 'app', info: info as unknown as BootInfo, operation: 'app_get_key' });
   return call.decode(await node.chain.rpc('eth_call', { to: node.kms, data: call.data }, 'latest'));
 }
@@ -27,7 +27,7 @@ it('raises no delay while an earlier operation could still run without it', asyn
   await fleet.setUp();
   expect(await delay()).toBe(0n);
   const execute = await governance.schedule(node.kms, 'setGatewayAppId(string)', 'left over');
-  expect(await operator.run('allow web', 1)).toContain(
+  expect(await workloads.run('allow web', 1)).toContain(
     'the delay is not raised, since these operations could still run',
   );
   expect(files()).toEqual([]);
@@ -35,62 +35,62 @@ it('raises no delay while an earlier operation could still run without it', asyn
 });
 
 it('raises the delay with the first version, and confines its application to its platform', async () => {
-  expect(await operator.run('allow web', 4)).toContain('Change 3: allow web@1 on tdx and raise the delay to 5 s.');
-  await workloads.expectRefusal('web@1', 'a', /not allowed/i);
+  expect(await workloads.run('allow web', 4)).toContain('Change 3: allow web#1 on tdx and raise the delay to 5 s.');
+  await workloads.expectRefusal('web#1', 'a', /not allowed/i);
   await importFile(3);
-  expect(await operator.run('allow web')).toContain('Allowed web@1.');
-  firstKey = await workloads.expectKey('web@1', 'a');
+  expect(await workloads.run('allow web')).toContain('Allowed web#1.');
+  firstKey = await workloads.expectKey('web#1', 'a');
   expect(await delay()).toBe(BigInt(DELAY_SECONDS));
   expect(await decisionOn('dstack-tdx')).toMatchObject({ isAllowed: true, reason: '' });
   expect(await decisionOn('dstack-gcp-tdx')).toMatchObject({ isAllowed: false, reason: 'TEE variant not allowed' });
-  await operator.run('allow web');
+  await workloads.run('allow web');
   expect([readChanges(practice).length, files()]).toEqual([3, []]);
 });
 
 it('loses no request with a killed command, and leaves a cancelled one cancelled until it is asked for again', async () => {
   workloads.release('web', 2);
   expect(await operator.start('allow web', (line) => line.startsWith('web, from'))).toMatchObject({ status: null });
-  await operator.run('allow web', 4);
+  await workloads.run('allow web', 4);
   // As after a command that was killed between the record and the file.
   rmSync(join(practice.directory, 'changes'), { recursive: true });
-  expect(await operator.run('apply', 4)).toContain('Change 4: allow web@2 on tdx.');
+  expect(await workloads.run('apply', 4)).toContain('Change 4: allow web#2 on tdx.');
   await importFile(4);
   await fleet.cancel(4);
-  await operator.run('apply');
+  await workloads.run('apply');
   expect([readChanges(practice).map(({ fate }) => fate), files()]).toEqual([['done', 'done', 'done', 'cancelled'], []]);
-  await workloads.expectRefusal('web@2', 'a');
-  expect(await operator.run('allow web', 4)).toContain('Change 5: allow web@2 on tdx.');
+  await workloads.expectRefusal('web#2', 'a');
+  expect(await workloads.run('allow web', 4)).toContain('Change 5: allow web#2 on tdx.');
 });
 
 it('gives a revocation a change of its own, beside an upgrade that waits', async () => {
-  expect(await operator.run('revoke web@1', 4)).toMatch(/Change 6: revoke web@1\..*web@1 can get keys/s);
+  expect(await workloads.run('revoke web#1', 4)).toMatch(/Change 6: revoke web#1\..*web#1 can get keys/s);
   expect([kindsOf(5), kindsOf(6)]).toEqual([['allow-version'], ['remove-version']]);
-  expect(await fleet.explain('changes/6.json')).toEqual({ status: 0, text: expect.stringContaining('That is web@1') });
-  expect(await workloads.key('web@1', 'b')).toBe(firstKey);
+  expect(await fleet.explain('changes/6.json')).toEqual({ status: 0, text: expect.stringContaining('That is web#1') });
+  expect(await workloads.key('web#1', 'b')).toBe(firstKey);
   await importFile(5);
   await passTimelock('apply', 6);
-  await workloads.expectRefusal('web@1', 'b');
+  await workloads.expectRefusal('web#1', 'b');
   await importFile(5);
-  await operator.run('apply');
-  expect(await workloads.expectKey('web@2', 'b')).toBe(firstKey);
-  const report = await operator.run('status');
-  expect(report).toMatch(/web@2 +allowed/);
-  expect(report).not.toContain('web@1');
+  await workloads.run('apply');
+  expect(await workloads.expectKey('web#2', 'b')).toBe(firstKey);
+  const report = await workloads.run('status');
+  expect(report).toMatch(/web#2 +allowed/);
+  expect(report).not.toContain('web#1');
 });
 
 it('revokes all versions, also one that is asked for during the delay, which does not begin again', async () => {
-  await operator.run('revoke web', 4);
+  await workloads.run('revoke web', 4);
   await importFile(7);
   workloads.release('web', 3);
-  expect(await operator.run('allow web', 4)).toContain('Change 8: allow web@3 on tdx.');
+  expect(await workloads.run('allow web', 4)).toContain('Change 8: allow web#3 on tdx.');
   await importFile(8);
   await governance.passDelay();
-  expect(await operator.run('revoke web', 4)).toMatch(/Change 9: cancel /);
+  expect(await workloads.run('revoke web', 4)).toMatch(/Change 9: cancel /);
   expect(files()).toEqual(['changes/7.json', 'changes/9.json']);
   for (const number of [7, 9]) await importFile(number);
-  expect(await operator.run('revoke web')).toContain('Revoked web.');
-  for (const version of ['web@2', 'web@3']) await workloads.expectRefusal(version, 'a');
-  await operator.run('apply');
+  expect(await workloads.run('revoke web')).toContain('Revoked web.');
+  for (const version of ['web#2', 'web#3']) await workloads.expectRefusal(version, 'a');
+  await workloads.run('apply');
   expect(
     readChanges(practice)
       .slice(6)
@@ -100,9 +100,9 @@ it('revokes all versions, also one that is asked for during the delay, which doe
 });
 
 it('goes on with a rotation in `apply`', async () => {
-  await operator.run('rotate', 4);
+  await workloads.run('rotate', 4);
   const registration = readChanges(practice).length;
   await importFile(registration);
   await governance.passDelay();
-  expect(await operator.run('apply', 4)).toContain(`changes/${registration}.json into the Safe`);
+  expect(await workloads.run('apply', 4)).toContain(`changes/${registration}.json into the Safe`);
 });

@@ -9,7 +9,7 @@ import { startFleetOnChain } from '../../../support/fleet/fleet-on-chain.js';
 import { eifOf } from '../../../support/machine/cloud/laptop/eif.js';
 
 vi.setConfig({ testTimeout: 400_000 });
-const { practice, node, governance, operator, workloads, importFile, explain, finish } = await startFleetOnChain();
+const { practice, node, governance, workloads, importFile, explain, finish } = await startFleetOnChain();
 const STRANGER = 'ee'.repeat(32);
 
 function replaceIn(path: string, from: string, to: string): void {
@@ -25,7 +25,7 @@ async function expectAccounted(file: string, ...names: string[]): Promise<void> 
 }
 
 it('names the first machine, and believes no record of a measurement', async () => {
-  expect(await operator.run('apply', 4)).toContain('`dstack chain check --explain changes/1.json` in a copy');
+  expect(await workloads.run('apply', 4)).toContain('`dstack chain check --explain changes/1.json` in a copy');
   await expectAccounted(
     'changes/1.json',
     'the timelock, stated',
@@ -45,7 +45,7 @@ it('names the first machine, and believes no record of a measurement', async () 
 it('verifies the root from its evidence, and names a new application', async () => {
   await practice.deploy('a');
   appendFileSync(practice.fleetFile, '\n[app.signer]\nenclave = "signer.eif"\n');
-  expect(await operator.run('apply', 4)).toContain(
+  expect(await workloads.run('apply', 4)).toContain(
     'Change 2: register root epoch 0, allow the KMS b, create web, and create signer.',
   );
   await expectAccounted(
@@ -71,24 +71,26 @@ it('hashes a version again, and finds its application on the chain', async () =>
   const settings = readFileSync(join(practice.directory, 'apps/signer/agent.toml'), 'utf8');
   expect(settings).toContain(`key_provider_id = "${trustedRoots(practice)[0]?.ca_pubkey}"`);
   writeFileSync(join(practice.directory, 'signer.eif'), eifOf({ tag: settings, command: [], environment: [] }));
-  expect(await operator.run('allow web signer', 4)).toContain('allow web@1 on tdx, allow signer@1 on nitro, and raise');
+  expect(await workloads.run('allow web signer', 4)).toContain(
+    'allow web#1 on tdx, allow signer#1 on nitro, and raise',
+  );
   await expectAccounted(
     'changes/3.json',
     'the application web, created under that name',
-    'web@1, hashed from apps/web/1/app-compose.json, which pins root epoch 0',
+    `web#1, hashed from ${workloads.folderOf('web#1')}/app-compose.json, which pins root epoch 0`,
     'an OS image of web, stated in the dstack-app.toml',
-    'signer@1, measured from',
+    'signer#1, measured from',
     'the delay of 5 s',
   );
-  const manifest = 'apps/web/1/app-compose.json';
+  const manifest = `${workloads.folderOf('web#1')}/app-compose.json`;
   const changed = await explain('changes/3.json', (copy) => appendFileSync(join(copy, manifest), ' '));
-  expect(changed).toEqual({ status: 1, text: expect.stringContaining(`as web@1, but ${manifest} has another hash`) });
+  expect(changed).toEqual({ status: 1, text: expect.stringContaining(`as web#1, but ${manifest} has another hash`) });
   const missing = await explain('changes/3.json', (copy) => rmSync(join(copy, manifest)));
   expect(missing).toEqual({ status: 1, text: expect.stringContaining(`${manifest} is missing`) });
 });
 
 it('fails every other value that is allowed, and warns of one that is revoked', async () => {
-  const app: Hex = `0x${workloads.identityOf('web@1').appId}`;
+  const app: Hex = `0x${workloads.identityOf('web#1').appId}`;
   const call = (to: Hex, signature: string, ...args: AbiValue[]) => {
     return { to, value: '0', data: contractFunction(signature)(...args).data };
   };

@@ -24,85 +24,87 @@ const state = (): unknown[] => [
 it('allows no version before the first root has two copies, and `apply` then continues the request', async () => {
   practice.addReplicas('a', 'b');
   workloads.add('web');
-  expect(await operator.run('allow web', 1)).toContain('no safe root to pin yet');
-  await operator.run('apply', 4);
+  expect(await workloads.run('allow web', 1)).toContain('no safe root to pin yet');
+  await workloads.run('apply', 4);
   await practice.deploy('a');
-  await operator.run('apply', 4);
-  expect(await operator.run('allow shop', 2)).toContain('has no table [app.shop]');
-  expect(await operator.run('allow web', 4)).toContain('no second copy');
+  await workloads.run('apply', 4);
+  expect(await workloads.run('allow shop', 2)).toContain('has no table [app.shop]');
+  expect(await workloads.run('allow web', 4)).toContain('no second copy');
   expect(operator.policy.apps).toBeUndefined();
   await practice.deploy('b');
-  await operator.run('apply');
-  firstKey = await workloads.expectKey('web@1', 'a');
-  expect(operator.policy.apps[workloads.identityOf('web@1').appId]).toMatchObject({ platforms: ['tdx'] });
+  await workloads.run('apply');
+  firstKey = await workloads.expectKey('web#1', 'a');
+  expect(operator.policy.apps[workloads.identityOf('web#1').appId]).toMatchObject({ platforms: ['tdx'] });
 });
 
 it('changes nothing when it is repeated', async () => {
   const before = state();
-  expect(await operator.run('allow web')).toMatch(/Allowed web@1\.\nDeploy web@1 from /);
+  expect(await workloads.run('allow web')).toMatch(/Allowed web#1\.\nDeploy web#1 from /);
   expect(state()).toEqual(before);
 });
 
 it('allows an upgrade only when asked, with the same keys', async () => {
   workloads.release('web', 2);
   const before = state();
-  await operator.run('apply');
+  await workloads.run('apply');
   expect(state()).toEqual(before);
-  expect(await operator.run('allow web')).toContain('Allowed web@2.');
-  expect(await workloads.expectKey('web@2', 'b')).toBe(firstKey);
-  expect(await operator.run('status')).toMatch(/web@1 +allowed +0 .*\n *web@2 +allowed +0 /);
+  expect(await workloads.run('allow web')).toContain('Allowed web#2.');
+  expect(await workloads.expectKey('web#2', 'b')).toBe(firstKey);
+  expect(await workloads.run('status')).toMatch(/web#1 +allowed +0 .*\n *web#2 +allowed +0 /);
 });
 
 it('revokes one version, which gets no key once the command has ended', async () => {
   const before = state();
-  expect(await operator.run('revoke web@1 web@7', 1)).toContain('web@7 was never allowed');
-  expect(await operator.run('revoke shop', 2)).toContain('shop names no application');
+  expect(await workloads.run('revoke web#1 web@77777777', 1)).toContain('web@77777777 is not allowed');
+  expect(await workloads.run('revoke web@1', 2)).toContain('web@1 names no version');
+  expect(await workloads.run('revoke shop', 2)).toContain('shop names no application');
   expect(state()).toEqual(before);
-  expect(await operator.run('revoke web@1')).toMatch(/Revoked web@1\..*leaves web@2 as before/s);
-  for (const replica of ['a', 'b']) expect(await workloads.key('web@1', replica)).toMatch(/compose hash/i);
-  expect(await workloads.key('web@2', 'a')).toBe(firstKey);
+  expect(await workloads.run('revoke web#1')).toMatch(/Revoked web#1\..*leaves web#2 as before/s);
+  for (const replica of ['a', 'b']) expect(await workloads.key('web#1', replica)).toMatch(/compose hash/i);
+  expect(await workloads.key('web#2', 'a')).toBe(firstKey);
   const after = state();
-  await operator.run('revoke web@1');
+  await workloads.run('revoke web#1');
   expect(state()).toEqual(after);
 });
 
 it('revokes all versions, also one that was allowed by hand, and brings back only the one that is asked for', async () => {
-  const byHand = { ...workloads.identityOf('web@2'), composeHash: APP.composeHash };
+  const byHand = { ...workloads.identityOf('web#2'), composeHash: APP.composeHash };
   await operator.editPolicy(`allow --app-id ${byHand.appId} --compose-hash ${byHand.composeHash}`);
   await workloads.expectKey(byHand, 'a');
-  await operator.run('revoke web');
-  for (const version of ['web@2', byHand]) expect(await workloads.key(version, 'a')).toMatch(/compose hash/i);
+  await workloads.run('revoke web');
+  for (const version of ['web#2', byHand]) expect(await workloads.key(version, 'a')).toMatch(/compose hash/i);
   workloads.release('web', 1);
-  expect(await operator.run('allow web')).toContain('Allowed web@1.');
-  expect(await workloads.expectKey('web@1', 'a')).toBe(firstKey);
-  expect(await workloads.key('web@2', 'a')).toMatch(/compose hash/i);
+  expect(await workloads.run('allow web', 1)).toMatch(/which was revoked.*--again web#1/);
+  expect(await workloads.run('allow web --again web#1')).toContain('Allowed web#1.');
+  expect(await workloads.expectKey('web#1', 'a')).toBe(firstKey);
+  expect(await workloads.key('web#2', 'a')).toMatch(/compose hash/i);
 });
 
 it('allows a version that pins a pending root with the activation of that root', async () => {
-  expect(await operator.run('rotate', 4)).toContain('dstack fleet allow web');
-  expect(await operator.run('allow web', 1)).toContain('web@3 pins root epoch 1, and cannot open its old disk');
-  expect(await operator.run('allow web --fresh-disk', 4)).toContain('the activation of root epoch 1 allows web@3');
-  expect(await workloads.key('web@3', 'a')).toMatch(/compose hash/i);
-  expect(await operator.run('rotate --activate')).toContain('Deploy web@3');
-  expect(await workloads.expectKey('web@3', 'b')).not.toBe(firstKey);
+  expect(await workloads.run('rotate', 4)).toContain('dstack fleet allow web');
+  expect(await workloads.run('allow web', 1)).toMatch(/web@\w+ pins root epoch 1, and cannot open its old disk/);
+  expect(await workloads.run('allow web --fresh-disk', 4)).toContain('the activation of root epoch 1 allows web#3');
+  expect(await workloads.key('web#3', 'a')).toMatch(/compose hash/i);
+  expect(await workloads.run('rotate --activate')).toContain('Deploy web#3');
+  expect(await workloads.expectKey('web#3', 'b')).not.toBe(firstKey);
 });
 
 it('allows a version while the replicas that have the root are being replaced', async () => {
   practice.removeReplicas('a', 'b');
   practice.addReplicas('c', 'd');
   workloads.release('web', 4);
-  expect(await operator.run('allow web')).toContain('Allowed web@4.');
-  await workloads.expectKey('web@4', 'a');
+  expect(await workloads.run('allow web')).toContain('Allowed web#4.');
+  await workloads.expectKey('web#4', 'a');
 });
 
 it('keeps the requests that came before a refused one, and allows several applications in one edit', async () => {
   for (const name of ['shop', 'mail']) workloads.add(name);
   const compose = join(practice.directory, 'mail/docker-compose.yaml');
   writeFileSync(compose, 'services: [');
-  await operator.run('allow shop mail', 2);
+  await workloads.run('allow shop mail', 2);
   expect(readApps(practice).get('shop')?.versions).toMatchObject([{ request: { to: 'allow' } }]);
   workloads.release('mail', 1);
   const { revision } = operator.policy;
-  expect(await operator.run('allow mail')).toMatch(/Changing the policy: allow shop@1 on tdx and allow mail@1 on tdx/);
+  expect(await workloads.run('allow mail')).toMatch(/Changing the policy: allow shop#1 on tdx and allow mail#1 on tdx/);
   expect(operator.policy.revision).toBe(revision + 1);
 });

@@ -4,18 +4,22 @@ import type { Picture } from '../../../../src/cli/fleet/state/picture.js';
 import { startFakeServer } from '../../../support/http-fake.js';
 
 it.each([
-  ['{"keys":[{"kid":"new"}]}', []],
-  ['{"keys":[{"kid":"new"},{"kid":"leaked"}]}', ['TOKEN_KEYS_NOT_PUBLISHED']],
-  ['Bad gateway', ['NOTE']],
-])('after a leak, an issuer that serves %s gives the findings %j', async (body, codes) => {
+  ['present', 200, '{"keys":[{"kid":"new"}]}', []],
+  ['present', 200, '{"keys":[{"kid":"new"},{"kid":"leaked"}]}', ['TOKEN_KEYS_NOT_PUBLISHED']],
+  ['present', 404, 'Not found', []],
+  ['present', 502, 'Bad gateway', ['NOT_CHECKED']],
+  ['earlier', 502, 'Bad gateway', ['NOTE']],
+  ['earlier', 200, '{"keys":[{"kid":"leaked"}]}', ['TOKEN_KEYS_NOT_PUBLISHED']],
+])('after a leak, the %s issuer that answers %i %s gives the findings %j', async (which, status, body, codes) => {
   const site = await startFakeServer();
   onTestFinished(site.close);
-  site.respond = ({ url }, response) => void response.end(url?.startsWith('/kms/') ? '{"keys":[{"kid":"new"}]}' : body);
+  site.respond = ({ url }, response) =>
+    void (url?.startsWith('/kms/') ? response.end('{"keys":[{"kid":"new"}]}') : response.writeHead(status).end(body));
   const picture = {
-    fleet: { config: { identity: { issuer: site.url } } },
+    fleet: { config: { identity: { issuer: which === 'present' ? site.url : null } } },
     firstSafeEpoch: 1,
     machines: [],
-    retired: [],
+    retired: [{ inputs: { 'settings.core.identity.issuer': JSON.stringify(site.url) } }],
     replicas: [{ state: 'serving', rootEpoch: 1, url: `${site.url}/kms` }],
   } as unknown as Picture;
   expect((await publishedKeyFindings(picture)).map(({ code }) => code)).toEqual(codes);

@@ -1,6 +1,7 @@
 // The planner is pure, so each need of a step is shown by two situations that differ only in that need.
 import { describe, expect, it } from 'vitest';
 import { finding } from '../../../../src/cli/fleet/finding.js';
+import { plan } from '../../../../src/cli/fleet/planner/plan.js';
 import { RULES } from '../../../../src/cli/fleet/planner/rules.js';
 import type { Situation } from '../../../../src/cli/fleet/planner/situation.js';
 import type { Replica } from '../../../../src/cli/fleet/state/replicas.js';
@@ -101,6 +102,40 @@ describe('a join', () => {
   });
 });
 
+describe('a machine that differs from the file', () => {
+  const differing = ['b'];
+
+  it('makes no root, and gets none', () => {
+    const first = { roots: [], allowed: policyOf(['b'], []), differing };
+    expect(stepsIn(situationOf([waiting('b', null)], first))).toEqual([]);
+    expect(stepsIn(situationOf([A, waiting('b')], { differing }))).toEqual([]);
+    const ahead = replica('a', { isAdopted: false, measurement: 'a' }, { roots: held('current', 'registered') });
+    expect(stepsIn(situationOf([ahead, B], { differing }))).toEqual([]);
+  });
+
+  it('is not deployed again', () => {
+    const down = { ...waiting('b'), state: 'down', code: 'DOWN', why: '' } as const;
+    const presence = new Map([['b', 'absent' as const]]);
+    expect(stepsIn(situationOf([A, down], { presence }))).toEqual(['bring b closed']);
+    expect(stepsIn(situationOf([A, down], { presence, differing }))).toEqual([]);
+  });
+
+  it('hands its root over if it has the only copy, and other holders', () => {
+    const alone = { presence: new Map([['b', 'closed' as const]]), differing, hasTwoCopies: false, canBackUp: false };
+    expect(stepsIn(situationOf([B], alone))).toEqual([]);
+    expect(stepsIn(situationOf([B, waiting('c')], alone))[0]).toBe('bring b open');
+  });
+});
+
+it('takes no machine for absent while the platform gives no answer about it', () => {
+  const down = { ...waiting('b'), state: 'down', code: 'DOWN', why: '' } as const;
+  expect(stepsIn(situationOf([A, down], { unanswered: [finding('NOT_CHECKED', 'b', '')] }))).toEqual([
+    'hold: unanswered',
+  ]);
+  const retired = { unanswered: [finding('NOT_CHECKED', 'old', '')] };
+  expect(stepsIn(situationOf([A, waiting('b')], retired))).toEqual(['join b', 'hold: unanswered']);
+});
+
 it('has a replica fetch a root only from a source that it reaches', () => {
   const ahead = replica('a', { isAdopted: false, measurement: 'a' }, { roots: held('current', 'registered') });
   expect(stepsIn(situationOf([ahead, B]))).toEqual(['fetch b']);
@@ -145,6 +180,13 @@ describe('retiring a machine', () => {
   it('needs its names moved while a third replica is unready too', () => {
     const situation = situationOf([A, B], { unlisted, findings: [finding('NOT_READY', 'c', 'c is not ready')] });
     expect(stepsIn(situation, { 'check-names a b': waitOf('NAME_NOT_POINTED') })).toEqual([]);
+  });
+
+  it('is the only reason to move a name during an outage of a zone', () => {
+    const outage = { without: ['c'], presence: new Map([['c', 'unknown' as const]]) };
+    const takesNames = (more: Partial<Situation>): boolean =>
+      plan(RULES.names, situationOf([A, B], { ...outage, ...more }), new Map()).length > 0;
+    expect([takesNames({}), takesNames({ unlisted })]).toEqual([false, true]);
   });
 
   it('does not wait for a version', () => {

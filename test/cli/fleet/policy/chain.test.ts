@@ -228,7 +228,6 @@ it('reads the creation of each application once, and asks about all of them toge
       name,
       appId,
       after: 0,
-      number: 1,
       composeHash: A,
     })),
   );

@@ -12,7 +12,7 @@ import { scratch } from '../../../support/native/addon.js';
 function enclave(app: number, image: number): Edit {
   const [appId, composeHash] = [String(app).padStart(40, '0'), String(image).padStart(64, '0')];
   const facts = { composeHash, osImages: [composeHash], platforms: ['nitro'] as const, gcpProjects: null };
-  return { kind: 'allow-version', name: `app-${app}`, appId, after: 0, number: 1, rootEpoch: 0, ...facts };
+  return { kind: 'allow-version', name: `app-${app}`, appId, after: 0, rootEpoch: 0, ...facts };
 }
 
 async function start() {

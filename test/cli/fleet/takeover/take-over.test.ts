@@ -104,10 +104,10 @@ async function expectWholeFleet(fleet: FleetFile): Promise<void> {
   expect(machines.map((one) => [listedDevice(one), tokenOf(fleet, one).text])).toEqual([[device, token]]);
   expect(readApps(fleet).get('web')).toMatchObject({
     id: stored('web.id'),
-    versions: [{ number: 1, rootEpoch: 0, root: k256_pubkey, wasAllowed: true, request: null }],
+    versions: [{ composeHash: WEB, rootEpoch: 0, root: k256_pubkey, wasAllowed: true, request: null }],
   });
   // This also verifies the root and its maker from the new records.
-  expect(await new FolderProofs(fleet).version('web', WEB)).toMatchObject({ name: 'web@1' });
+  expect(await new FolderProofs(fleet).version('web', WEB)).toMatchObject({ name: `web@${WEB.slice(0, 12)}` });
   const { tokens } = recordsOf(fleet);
   expect(tokens.map(({ path }) => statSync(path).mode & 0o777)).toEqual([0o600, 0o600]);
   const [entry] = fleet.replicas;
@@ -198,7 +198,9 @@ it('verifies a root whose maker is deleted, and then counts it as adopted', asyn
   setInstances(folder);
   const { k256_pubkey } = JSON.parse(stored('root-0.json'));
   expect(trustedRoots(await take(folder))).toMatchObject([{ k256_pubkey, attestation: '' }]);
-  expect(await new FolderProofs(readFleetFile(folder.fleetFile)).version('web', WEB)).toMatchObject({ name: 'web@1' });
+  expect(await new FolderProofs(readFleetFile(folder.fleetFile)).version('web', WEB)).toMatchObject({
+    name: `web@${WEB.slice(0, 12)}`,
+  });
 });
 
 it('refuses while the contract has a next root', async () => {

@@ -1,7 +1,7 @@
 // Plays the sequence of a seed: requests, killed commands and cancelled changes, with one rotation and one leak.
-import { globSync, readFileSync } from 'node:fs';
-import { join } from 'node:path';
 import { expect } from 'vitest';
+import { versionName } from '../../../../src/cli/fleet/apps/version-name.js';
+import { readApps, readManifestOf } from '../../../../src/cli/fleet/folder/apps.js';
 import { readChanges } from '../../../../src/cli/fleet/folder/changes.js';
 import { readMachines } from '../../../../src/cli/fleet/folder/machines.js';
 import { drawFrom } from '../draws.js';
@@ -59,8 +59,8 @@ export class Player {
     if (lines > 0) trace.push(`$ ${command}, killed`, (await operator.start(command, () => --lines === 0)).text);
     const result = await operator.start(command);
     trace.push(`$ ${command} -> ${result.status}`, result.text);
-    // A request that the signers have cancelled must name that change.
-    const again = command === 'apply' ? undefined : /--again \d+/.exec(result.text)?.[0];
+    // A request that the signers have cancelled must name that change, and one for a revoked version that version.
+    const again = command === 'apply' ? undefined : /--again (\d+|web@\w+)/.exec(result.text)?.[0];
     return again === undefined || command.endsWith(again) ? result : this.#request(`${command} ${again}`);
   }
 
@@ -76,17 +76,19 @@ export class Player {
     const { status, text } = await this.#request(command);
     if (status === 1) return void expect(text).toContain('is being revoked');
     expect([0, 4], text).toContain(status);
-    const cwd = join(operator.practice.directory, 'apps/web');
-    const numbers = globSync('[0-9]*/app-compose.json', { cwd })
-      .filter((file) => readFileSync(join(cwd, file), 'utf8').includes(String((image % 9) + 1).repeat(64)))
-      .map((file) => Number.parseInt(file));
-    this.#model.wishes.set(`web@${Math.max(...numbers)}`, 'allowed');
+    const present = readApps(operator.practice)
+      .get('web')
+      ?.versions.findLast((one) =>
+        String(readManifestOf(operator.practice, 'web', one)).includes(String((image % 9) + 1).repeat(64)),
+      );
+    if (present === undefined) throw new Error(`no version has that image:\n${text}`);
+    this.#model.wishes.set(versionName('web', present), 'allowed');
   }
 
   async #revoke(target: string): Promise<void> {
     const { wishes } = this.#model;
     const { status, text } = await this.#request(`revoke ${target}`);
-    if (status === 1) return void expect(text).toContain('was never allowed');
+    if (status === 1) return void expect(text).toContain('is not allowed');
     expect([0, 4], text).toContain(status);
     for (const [version, wish] of wishes)
       if (wish !== 'barred' && [version, 'web'].includes(target))
@@ -105,7 +107,7 @@ export class Player {
     trace.push(`cancel ${record.number}`);
     for (const edit of record.edits)
       for (const [version, wish] of wishes) {
-        if ('number' in edit && version !== `web@${edit.number}`) continue;
+        if ('composeHash' in edit && version !== versionName('web', edit)) continue;
         if (edit.kind !== 'allow-version' && wish === 'leaving') wishes.set(version, 'open');
         if (edit.kind === 'allow-version' && wish === 'allowed') wishes.set(version, 'barred');
       }

@@ -37,7 +37,7 @@ import { vendorFiles } from '../vendors.js';
 import { Chain, WALLET } from './chain.js';
 import { type Actions, serveControl } from './control.js';
 import { compileShim, Enclaves, type KeyResult } from './enclaves.js';
-import { runCommand } from './gcloud/command-line.js';
+import { runCommand, runProgram } from './gcloud/command-line.js';
 import { gcloudCommands } from './gcloud/commands.js';
 import { Google, imageFiles } from './google.js';
 import { caFile, laptopAdditions, type Tool, toolFile } from './laptop-files.js';
@@ -189,6 +189,7 @@ export class Cloud {
     return {
       ...phalaActions(google),
       gcloud: (...words: string[]) => runCommand(commands, words),
+      runGcloud: (words: string[], env: Record<string, string>) => runProgram(commands, words, env),
       upload: (url: string, base64: string) => google.storage.upload(url, Buffer.from(base64, 'base64')),
       useTool: this.useTool.bind(this),
       unpackImage: this.unpackImage.bind(this),

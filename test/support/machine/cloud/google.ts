@@ -54,6 +54,10 @@ export class Google {
   readonly rules = new Resources<Rule>('firewall rule');
   readonly instances = new Resources<Instance>('instance');
   readonly addresses = new Resources<StaticAddress>('address');
+  /** No list shows the instances of these zones. */
+  readonly unreachableZones = new Set<string>();
+  /** The error with which the Compute API answers every list, such as `forbidden` or `SERVICE_DISABLED`. */
+  listError: string | null = null;
   readonly #guestFiles: Readonly<Record<string, string>>;
   #firmware = 0;
   #hosts = 0;

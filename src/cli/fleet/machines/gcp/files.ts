@@ -9,7 +9,7 @@ import type { MachineFacts } from '../../../shared/fleet-file/machine-settings.j
 import { imageName, namedPath } from '../../../shared/fleet-folder/named-files.js';
 import { makeManifest } from '../../../shared/project/manifest.js';
 import { APP_COMPOSE, EXPECT, firstAppId } from '../../../shared/project/project.js';
-import { gcpImageHash } from '../../folder/cloud-project.js';
+import { gcpImageHash, NO_ENV_FILE } from '../../folder/cloud-project.js';
 import { createMachineFolder, jsonText, type Machine } from '../../folder/machines.js';
 import { refused } from '../../run.js';
 import { composeFile, diskSize } from '../machine-files.js';
@@ -60,6 +60,7 @@ export function projectText(
     platform: 'gcp',
     gcp_config: { project: gcp.project, zone, instance_name: name, bucket: `gs://${bucketOf(gcp)}`, ...placement },
     app_compose_file: APP_COMPOSE,
+    env_file: NO_ENV_FILE,
     app_id: appId,
     instance_id_seed: hex(randomBytes(20)),
     key_provider: keyProvider,

@@ -4,26 +4,24 @@ import { CommandError } from '../../../../lib/errors/command-error.js';
 import { kmsUrlsOf, serviceHosts } from '../../../shared/fleet-file/cloud-file.js';
 import type { Gcp } from '../../../shared/fleet-file/entries.js';
 import { hostOf } from '../../../shared/fleet-file/fleet-schema.js';
-import { shellWord } from '../../../shell-word.js';
 import { type Code, finding, stoppedAt } from '../../finding.js';
 import { readApps } from '../../folder/apps.js';
 import {
-  cloudConfigFile,
   gcpImageHash,
-  removeUserConfig,
+  removeDeployments,
   saveCloudConfig,
   shipsOwnManifest,
-  withUserConfig,
+  withDeployment,
 } from '../../folder/cloud-project.js';
 import { hasMark, type Machine, readMachines, saveIdentity } from '../../folder/machines.js';
 import type { Wait } from '../../policy/policy.js';
 import { refused, type Run, warn } from '../../run.js';
-import { isDown, type Replica } from '../../state/replicas.js';
+import { isDown, isInFleetFile, type Replica } from '../../state/replicas.js';
 import { measurementsOf } from '../machines.js';
 import type { Identity, Machines, Presence } from '../platform.js';
 import { describeOnGcp, imageFolderOf, KEY_CHARACTERS, keyVariablesOf } from './files.js';
 import { evidenceOf, identityIn } from './identity.js';
-import { addressOf, bucketOf, type Instance, Project, regionOf, TAGS } from './project.js';
+import { addressOf, type Instance, type Place, Project, regionOf, TAGS } from './project.js';
 import { dstackCloud } from './tools.js';
 
 const BOOT_MS = 180_000;
@@ -46,18 +44,21 @@ export function googleCloud(run: Run, gcp: Gcp): Machines {
   return {
     async prepare() {
       const zone = fleet.replicas.find((one) => one.zone !== undefined)?.zone;
-      if (zone !== undefined) await project.prepare(regionOf(zone));
-      // A killed deployment leaves the API keys there.
-      for (const { folder } of readMachines(fleet)) await removeUserConfig(folder);
+      if (zone === undefined) return;
+      await project.prepare(regionOf(zone));
+      // A killed deployment leaves the API keys in both places.
+      const machines = [...readMachines(fleet), ...readMachines(fleet, 'retired')];
+      await removeDeployments(fleet, machines);
+      await project.removeUploads(machines);
     },
     async describe(entry, facts) {
-      await demandUnusedName(cloud, entry.name);
+      await demandUnusedName(cloud, entry);
       say(`Writing the deployment files of ${entry.name}.`);
       return describeOnGcp(fleet, gcp, entry, facts);
     },
     identify: (machine) => identify(cloud, machine),
-    async presence({ name }) {
-      const instance = await project.instance(name);
+    async presence(machine) {
+      const instance = await project.instance(machine);
       return instance === undefined ? 'absent' : (await project.isOpen(instance)) ? 'open' : 'closed';
     },
     bringTo: (machine, wanted) => (wanted === 'absent' ? askToDelete(cloud, machine) : bringUp(cloud, machine, wanted)),
@@ -66,21 +67,23 @@ export function googleCloud(run: Run, gcp: Gcp): Machines {
 }
 
 /** The commands find a machine by its name, and ask a person to delete a retired one by it. */
-async function demandUnusedName({ run: { fleet }, project }: Cloud, name: string): Promise<void> {
+async function demandUnusedName({ run: { fleet }, project }: Cloud, place: Place): Promise<void> {
+  const { name } = place;
   const isOurs = readApps(fleet).has(name) || readMachines(fleet, 'retired').some((one) => one.name === name);
-  if (isOurs || (await project.instance(name)) !== undefined)
+  if (isOurs || (await project.instance(place)) !== undefined)
     throw refused(
       `a machine of the project has or had the name ${name}. Give that [[replica]] a name that you have never used`,
     );
 }
 
-async function identify({ run }: Cloud, machine: Machine): Promise<Identity | Wait> {
+async function identify(cloud: Cloud, machine: Machine): Promise<Identity | Wait> {
+  const { run } = cloud;
   const { name, measurement, device = null } = machine;
   const known = { measurements: measurementsOf(machine), device };
   if (measurement === null) run.say(`Verifying ${name}, once it has booted.`);
   const evidence = await evidenceOf(machine, measurement === null ? BOOT_MS : 0);
   if (evidence instanceof CommandError) {
-    if (measurement === null) return askToLook(run, machine, evidence.message);
+    if (measurement === null) return askToLook(cloud, machine, evidence.message);
     warn(run, finding('NOT_CHECKED', name, `it is not known whether Google has moved ${name}: ${evidence.message}.`));
     return known;
   }
@@ -108,9 +111,9 @@ async function identify({ run }: Cloud, machine: Machine): Promise<Identity | Wa
 }
 
 async function bringUp(cloud: Cloud, machine: Machine | Replica, wanted: Presence): Promise<Wait | null> {
-  const { run, project } = cloud;
+  const { project } = cloud;
   const { name, url } = machine;
-  const instance = (await project.instance(name)) ?? (await deploy(cloud, machine));
+  const instance = (await project.instance(machine)) ?? (await deploy(cloud, machine));
   const zone = `--zone=${instance.zone}`;
   if (instance.status === 'TERMINATED')
     return forYou(
@@ -119,15 +122,15 @@ async function bringUp(cloud: Cloud, machine: Machine | Replica, wanted: Presenc
       `start ${name} with \`${project.command('compute', 'instances', 'start', name, zone)}\`.`,
     );
   const address = addressOf(instance);
-  if (address === undefined) return askToLook(run, machine, `it is ${instance.status}, and has no public address`);
-  if ((await project.reservationOf(address)) === undefined) {
+  if (address === undefined) return askToLook(cloud, machine, `it is ${instance.status}, and has no public address`);
+  if ((await project.reservationOf(instance)) === undefined) {
     const [reservation, region] = [`${name}-${address.replaceAll('.', '-')}`, `--region=${regionOf(instance.zone)}`];
     await project.change('compute', 'addresses', 'create', reservation, `--addresses=${address}`, region);
   }
   await setOpen(cloud, instance, wanted === 'open');
   if (!(await leadsTo(hostOf(url), [address])))
     return forYou('NAME_NOT_POINTED', name, `point ${hostOf(url)} at ${address}.`);
-  return isDown(machine) ? askToLook(run, machine, machine.why) : null;
+  return isDown(machine) ? askToLook(cloud, machine, machine.why) : null;
 }
 
 async function setOpen({ project }: Cloud, instance: Instance, isWanted: boolean): Promise<void> {
@@ -141,7 +144,7 @@ async function setOpen({ project }: Cloud, instance: Instance, isWanted: boolean
     `--zone=${zone}`,
     `--tags=${TAGS.open}`,
   );
-  const changed = await project.instance(name);
+  const changed = await project.instance(instance);
   if (changed === undefined || (await project.isOpen(changed)) !== isWanted)
     throw refused(
       `the main port of ${name} is still ${isWanted ? 'closed' : 'open to everybody'}, because of a firewall rule that this command has not made. Correct that rule, and repeat this command`,
@@ -151,22 +154,28 @@ async function setOpen({ project }: Cloud, instance: Instance, isWanted: boolean
 /** Never with `--delete`, which would delete a disk with the root keys. */
 async function deploy({ run, project }: Cloud, machine: Machine): Promise<Instance> {
   const { fleet, say } = run;
-  const { name, folder } = machine;
+  const { name } = machine;
   const imageFolder = imageFolderOf(fleet, name);
   if (!machine.hasSafeDefaults || gcpImageHash(imageFolder) !== machine.osImage)
     throw refused(
       `the machine ${name} does not exist, and was described for another OS image than machine.os_image. Replace its [[replica]] by one with a new name, and repeat this command with --without ${name}`,
     );
   const secrets = Object.fromEntries(keyVariablesOf(fleet).map((variable) => [variable, apiKeyIn(variable)]));
-  await saveCloudConfig(folder, imageFolder, kmsUrlsOf(fleet));
-  await dstackCloud(folder, 'prepare');
-  if (!shipsOwnManifest(folder))
-    throw refused(
-      `this dstack-cloud would deploy other files than those of ${name}. Install the one that docs/guides/cloud.md pins`,
-    );
-  say(`Deploying ${name}${hasMark(machine, 'set-up') ? ' again, with an empty disk' : ''}.`);
-  await withUserConfig(folder, secrets, () => dstackCloud(folder, 'deploy')).finally(() => project.forget());
-  const instance = await project.instance(name);
+  await withDeployment(fleet, machine, secrets, async (folder) => {
+    await saveCloudConfig(folder, imageFolder, kmsUrlsOf(fleet));
+    await dstackCloud(folder, 'prepare');
+    if (!shipsOwnManifest(folder))
+      throw refused(
+        `this dstack-cloud would deploy other files than those of ${name}. Install the one that docs/guides/cloud.md pins`,
+      );
+    say(`Deploying ${name}${hasMark(machine, 'set-up') ? ' again, with an empty disk' : ''}.`);
+    const [deployment] = await Promise.allSettled([dstackCloud(folder, 'deploy')]);
+    project.forget();
+    // A deployment that has failed may have uploaded the keys too. Its error comes first.
+    const [removal] = await Promise.allSettled([project.removeUploads([machine])]);
+    for (const step of [deployment, removal]) if (step.status === 'rejected') throw step.reason;
+  });
+  const instance = await project.instance(machine);
   if (instance === undefined) throw refused(`dstack-cloud has succeeded, but the project has no machine ${name}`);
   say(`Deployed ${name}.`);
   return instance;
@@ -181,8 +190,14 @@ function apiKeyIn(variable: string): string {
   );
 }
 
-function askToLook({ fleet }: Run, { name, folder }: Machine, why: string): Wait {
-  const logs = `DSTACK_CLOUD_CONFIG=${shellWord(cloudConfigFile(folder))} dstack-cloud -C ${shellWord(folder)} logs`;
+function askToLook({ run: { fleet }, project }: Cloud, { name, zone }: Machine, why: string): Wait {
+  const logs = project.command(
+    'compute',
+    'instances',
+    'get-serial-port-output',
+    name,
+    `--zone=${zone ?? '<its zone>'}`,
+  );
   return forYou(
     'DOWN',
     name,
@@ -192,24 +207,24 @@ function askToLook({ fleet }: Run, { name, folder }: Machine, why: string): Wait
   );
 }
 
-async function askToDelete({ gcp, project }: Cloud, { name, url }: Machine): Promise<Wait | null> {
-  const instance = await project.instance(name);
+async function askToDelete({ run: { fleet }, project }: Cloud, machine: Machine): Promise<Wait | null> {
+  const { name, url } = machine;
+  const instance = await project.instance(machine);
   if (instance === undefined) return null;
-  const reservation = await project.reservationOf(addressOf(instance));
+  const reservation = await project.reservationOf(instance);
   const commands = [
     ['compute', 'instances', 'delete', name, `--zone=${instance.zone}`],
     ...(reservation === undefined
       ? []
       : [['compute', 'addresses', 'delete', reservation, `--region=${regionOf(instance.zone)}`]]),
-    // These two have the providers' API keys.
+    // This has the providers' API keys.
     ['compute', 'images', 'delete', `${name}-shared`],
-    ['storage', 'rm', `gs://${bucketOf(gcp)}/${name}-shared.tar.gz`],
   ];
   const lines = commands.map((words) => `  ${project.command(...words)}`);
   return forYou(
     'NOT_DELETED',
     name,
-    `remove the name ${hostOf(url)}, and delete the retired machine ${name}:`,
+    `remove the name ${hostOf(url)}, and delete the ${isInFleetFile(fleet, machine) ? 'keyless' : 'retired'} machine ${name}:`,
     ...lines,
   );
 }
@@ -217,7 +232,7 @@ async function askToDelete({ gcp, project }: Cloud, { name, url }: Machine): Pro
 /** Each name is to lead to a machine of its own, so that one machine's outage leaves applications the other. */
 async function namesToMove({ gcp, project }: Cloud, serving: readonly Machine[]): Promise<Wait | null> {
   const found = await Promise.all(
-    serving.map(async ({ name }) => ({ name, address: addressOf(await project.instance(name)) })),
+    serving.map(async (one) => ({ name: one.name, address: addressOf(await project.instance(one)) })),
   );
   const free = found.flatMap(({ name, address }) => (address === undefined ? [] : [{ name, address }]));
   const all = [...free];

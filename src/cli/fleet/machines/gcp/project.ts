@@ -1,4 +1,4 @@
-// The resources of a Google Cloud project that the replicas need. The commands create them, and delete nothing.
+// The resources of a Google Cloud project that the replicas need. The commands create them, and delete only their own uploads.
 import { z } from 'zod';
 import { GCP_PORTS } from '../../../shared/fleet-file/cloud-file.js';
 import type { Gcp } from '../../../shared/fleet-file/entries.js';
@@ -36,6 +36,11 @@ const rules = z.array(
   }),
 );
 const addresses = z.array(z.object({ name: z.string(), address: z.string() }));
+
+export interface Place {
+  readonly name: string;
+  readonly zone?: string | undefined;
+}
 
 export type Instance = z.infer<typeof instances>[number];
 type Rule = z.infer<typeof rules>[number];
@@ -78,13 +83,27 @@ export class Project {
     this.#lists.clear();
   }
 
-  async instance(name: string): Promise<Instance | undefined> {
-    return (await this.#list(instances, 'compute', 'instances')).find((one) => one.name === name);
+  /** It asks only the machine's zone, so that an outage elsewhere stops nothing. Without one, it asks all. */
+  async instance({ name, zone }: Place): Promise<Instance | undefined> {
+    const scope = zone === undefined ? [] : [`--zones=${zone}`];
+    return (await this.#list(instances, 'compute', 'instances', ...scope)).find((one) => one.name === name);
   }
 
-  /** The name under which this address is static, if it is. */
-  async reservationOf(address: string | undefined): Promise<string | undefined> {
-    return (await this.#list(addresses, 'compute', 'addresses')).find((one) => one.address === address)?.name;
+  /** The name under which its address is static, if it is. */
+  async reservationOf(instance: Instance): Promise<string | undefined> {
+    const all = await this.#list(addresses, 'compute', 'addresses', `--regions=${regionOf(instance.zone)}`);
+    return all.find(({ address }) => address === addressOf(instance))?.name;
+  }
+
+  /**
+   * Removes the archives from which `dstack-cloud` has made the shared disks of these machines. They have the providers'
+   * API keys, and the default service account lets every machine of the project read the bucket.
+   */
+  async removeUploads(machines: readonly Place[]): Promise<void> {
+    const bucket = `gs://${bucketOf(this.#gcp)}`;
+    for (const { name: object } of await this.#list(named, 'storage', 'objects', `${bucket}/*-shared.tar.gz`))
+      if (machines.some(({ name }) => object === `${name}-shared.tar.gz`))
+        await this.change('storage', 'rm', `${bucket}/${object}`);
   }
 
   /** True if any rule lets everybody reach its main port. */
@@ -133,9 +152,10 @@ export class Project {
       await this.change('compute', 'firewall-rules', 'update', tag, ranges);
   }
 
-  #list<T>(schema: z.ZodType<T>, group: string, kind: string): Promise<T> {
-    const list = this.#lists.get(kind) ?? askGcloud(schema, [group, kind, 'list', `--project=${this.#gcp.project}`]);
-    this.#lists.set(kind, list);
+  #list<T>(schema: z.ZodType<T>, group: string, kind: string, ...scope: readonly string[]): Promise<T> {
+    const args = [group, kind, 'list', ...scope, `--project=${this.#gcp.project}`];
+    const list = this.#lists.get(args.join(' ')) ?? askGcloud(schema, args);
+    this.#lists.set(args.join(' '), list);
     return list as Promise<T>;
   }
 }

@@ -8,6 +8,22 @@ export interface Command {
   readonly run: (operand: string, flags: Flags) => unknown;
 }
 
+/** An error of Google's API that the lists of instances and addresses turn into a warning. */
+export class PartialList extends Error {
+  readonly found: readonly unknown[];
+
+  constructor(reason: string, found: readonly unknown[]) {
+    super(reason);
+    this.found = found;
+  }
+}
+
+export interface Ending {
+  readonly status: number;
+  readonly stdout: string;
+  readonly stderr: string;
+}
+
 const EVERYWHERE = ['--project=', '--format=', '--quiet'];
 
 export class Flags {
@@ -68,22 +84,43 @@ function printer(format?: string): (answer: unknown) => string {
   return (answer) => [answer ?? []].flat().map(lineOf).join('');
 }
 
-/** The user's default project is the only one. @returns the standard output */
-export async function runCommand(commands: readonly Command[], words: readonly string[]): Promise<string> {
+/** The user's default project is the only one. */
+export async function runProgram(
+  commands: readonly Command[],
+  words: readonly string[],
+  env: Readonly<Record<string, string | undefined>> = {},
+): Promise<Ending> {
   const command = commands.find((one) =>
     nameOf(one)
       .split(' ')
       .every((word, at) => word === words[at]),
   );
-  if (command === undefined) throw new Error(`(gcloud) Invalid choice: ${words.join(' ')}`);
+  const failure = (text: string): Ending => ({ status: 1, stdout: '', stderr: `ERROR: ${text}\n` });
+  if (command === undefined) return failure(`(gcloud) Invalid choice: ${words.join(' ')}`);
   const path = nameOf(command).split(' ');
+  let print = printer();
   try {
     const { operand, flags } = parse(command, words.slice(path.length));
     const project = flags.optional('project') ?? PROJECT_ID;
     if (project !== PROJECT_ID) throw new Error(`The project '${project}' was not found`);
-    const print = printer(flags.optional('format'));
-    return print(await command.run(operand, flags));
-  } catch (cause) {
-    throw new Error(`(gcloud.${path.join('.')}) ${(cause as Error).message}`, { cause });
+    print = printer(flags.optional('format'));
+    return { status: 0, stdout: print(await command.run(operand, flags)), stderr: '' };
+  } catch (error) {
+    const { message } = error as Error;
+    if (error instanceof PartialList && env['CLOUDSDK_COMPUTE_ALLOW_PARTIAL_ERROR']?.toLowerCase() !== 'false')
+      return {
+        status: 0,
+        stdout: print(error.found),
+        stderr: `WARNING: Some requests did not succeed.\n - ${message}\n`,
+      };
+    // A list has printed its brackets by then.
+    return { ...failure(`(gcloud.${path.join('.')}) ${message}`), stdout: path.at(-1) === 'list' ? print([]) : '' };
   }
+}
+
+/** @returns the standard output. @throws Error if the command fails */
+export async function runCommand(commands: readonly Command[], words: readonly string[]): Promise<string> {
+  const { status, stdout, stderr } = await runProgram(commands, words);
+  if (status !== 0) throw new Error(stderr.slice('ERROR: '.length).trimEnd());
+  return stdout;
 }

@@ -1,14 +1,36 @@
 // The commands of `gcloud` that the fleet, upstream's `dstack-cloud` and the guides' readers use.
+import { matchesGlob } from 'node:path';
 import { DEVELOPMENT_GCP_PROJECT } from '../../../../../src/simulator/tpm/tpm-pki.js';
 import type { Machine } from '../../machine.js';
 import { ANYWHERE, DEFAULT_NETWORK } from '../firewall.js';
 import type { Google } from '../google.js';
 import { notFound, PROJECT_ID } from '../resources.js';
 import { filesOnDisk, parseUrl } from '../storage.js';
-import type { Command, Flags } from './command-line.js';
+import { type Command, type Flags, PartialList } from './command-line.js';
 import { addressShape, bucketShape, imageShape, instanceShape, networkShape, ruleShape } from './shapes.js';
 
 const command = (usage: string, run: Command['run']): Command => ({ usage, run });
+
+/** @param isPartial true for a list that succeeds after most errors */
+function listing(google: Google, usage: string, entries: (flags: Flags) => object[], isPartial = false): Command {
+  return command(usage, (_, flags) => {
+    const { listError } = google;
+    if (listError === 'SERVICE_DISABLED') throw new Error('PERMISSION_DENIED: the Compute Engine API is disabled');
+    if (listError !== null) throw isPartial ? new PartialList(listError, []) : new Error(listError);
+    return entries(flags);
+  });
+}
+
+function listInstances(google: Google, flags: Flags): object[] {
+  const isAsked = (zone: string): boolean => flags.list('zones')?.includes(zone) ?? true;
+  const found = google.instances
+    .all()
+    .filter(({ placement: { zone } }) => isAsked(zone) && !google.unreachableZones.has(zone))
+    .map(({ name }) => instanceShape(google, name));
+  const unreachable = [...google.unreachableZones].find(isAsked);
+  if (unreachable !== undefined) throw new PartialList(`the zone ${unreachable} is unreachable`, found);
+  return found;
+}
 
 export const gcloudCommands = (google: Google, laptop: Machine): readonly Command[] => [
   command('projects describe <id>', (id) => {
@@ -32,6 +54,11 @@ const storageCommands = ({ storage }: Google): Command[] => [
       storage.createBucket(bucket, flags.optional('location') ?? 'us');
     },
   ),
+  command('storage objects list <url>', (url) => {
+    const { bucket, object } = parseUrl(url);
+    const names = [...storage.buckets.get(bucket).objects.keys()].filter((name) => matchesGlob(name, object || '*'));
+    return names.map((name) => ({ bucket, name }));
+  }),
   command('storage rm <url>', (url) => storage.remove(url)),
   command('compute images list --no-standard-images', () => storage.images.all().map(imageShape)),
   command('compute images describe <name>', (name) => imageShape(storage.images.get(name))),
@@ -50,12 +77,12 @@ function trafficOf(flags: Flags): { readonly action: 'allow' | 'deny'; readonly 
 }
 
 const networkCommands = (google: Google): Command[] => [
-  command('compute networks list', () => google.networks.all().map(networkShape)),
+  listing(google, 'compute networks list', () => google.networks.all().map(networkShape)),
   command('compute networks create <name> --subnet-mode=', (name, flags) => {
     if ((flags.optional('subnet-mode') ?? 'auto') !== 'auto') throw new Error('this stand-in has only the mode auto');
     return [networkShape(google.networks.add(name, name))];
   }),
-  command('compute firewall-rules list', () => google.rules.all().map(ruleShape)),
+  listing(google, 'compute firewall-rules list', () => google.rules.all().map(ruleShape)),
   command('compute firewall-rules describe <name>', (name) => ruleShape(google.rules.get(name))),
   command(
     `compute firewall-rules create <name> --network= --allow= --action= --rules= --priority= --source-ranges=
@@ -80,7 +107,16 @@ const networkCommands = (google: Google): Command[] => [
 ];
 
 const addressCommands = (google: Google): Command[] => [
-  command('compute addresses list', () => google.addresses.all().map((address) => addressShape(google, address))),
+  listing(
+    google,
+    'compute addresses list --regions=',
+    (flags) =>
+      google.addresses
+        .all()
+        .filter(({ region }) => flags.list('regions')?.includes(region) ?? true)
+        .map((address) => addressShape(google, address)),
+    true,
+  ),
   command('compute addresses create <name> --addresses= --region=', (name, flags) => {
     const wanted = { name, address: flags.required('addresses'), region: flags.required('region') };
     return [addressShape(google, google.reserve(wanted))];
@@ -126,7 +162,7 @@ function instanceCommands(google: Google, laptop: Machine): Command[] {
       '--tags=',
     );
   return [
-    command('compute instances list', () => google.instances.all().map(({ name }) => instanceShape(google, name))),
+    listing(google, 'compute instances list --zones=', (flags) => listInstances(google, flags), true),
     command(
       `compute instances create <name> --zone= --machine-type= --confidential-compute-type= --image= --boot-disk-size=
         --create-disk= --maintenance-policy= --network= --tags= --labels= --service-account= --scopes=

@@ -1,5 +1,6 @@
 // Stands in for `gcloud`, and with the first argument `gsutil` for that. The test reads gcloud's command line.
 import { readFileSync } from 'node:fs';
+import type { Ending } from '../gcloud/command-line.ts';
 import { ask, main } from './control.ts';
 
 const [program, ...words] = process.argv.slice(2);
@@ -13,6 +14,10 @@ function gsutil([verb, ...operands]: readonly string[]): Promise<void> {
 }
 
 await main(async () => {
-  if (program === 'gsutil') await gsutil(words);
-  else process.stdout.write(await ask<string>('gcloud', ...words));
+  if (program === 'gsutil') return gsutil(words);
+  const properties = Object.entries(process.env).filter(([name]) => name.startsWith('CLOUDSDK_'));
+  const { status, stdout, stderr } = await ask<Ending>('runGcloud', words, Object.fromEntries(properties));
+  process.stdout.write(stdout);
+  process.stderr.write(stderr);
+  process.exitCode = status;
 }, 'ERROR:');
