@@ -89,7 +89,6 @@ async function freshIdentity(
   { tlsAltNames }: ExternalListener,
   { services, shown }: ListenerInputs,
 ): Promise<TlsIdentity> {
-  const { tlsKeys } = services.guestAgent;
   const wanted = {
     subject: tlsAltNames[0] ?? 'dstack guest agent',
     altNames: tlsAltNames,
@@ -100,7 +99,7 @@ async function freshIdentity(
     notBefore: null,
     notAfter: null,
   };
-  const { key, certificateChain } = await tlsKeys.fresh(wanted, forVisitors('public certificate'));
+  const { key, certificateChain } = await services.ownTlsKeys.fresh(wanted, forVisitors('public certificate'));
   const cert = certificateChain.join('');
   shown.set('external', cert);
   return { key, cert, askForCertificate: false };

@@ -34,7 +34,7 @@ import { createAppSigner } from '../../guest-agent/sign.js';
 import { createSitePage } from '../../guest-agent/site-page.js';
 import { SitePlaces } from '../../guest-agent/site-places.js';
 import { createTaggedQuoter } from '../../guest-agent/tagged-quote.js';
-import { createTlsKeys } from '../../guest-agent/tls-key.js';
+import { createTlsKeys, type TlsKeys } from '../../guest-agent/tls-key.js';
 import { Recent } from '../../lib/async/recent.js';
 import type { GuestAgentDependencies } from '../../guest-agent/handlers/guest-agent.js';
 import type { GuestApiDependencies } from '../../guest-agent/handlers/guest-api.js';
@@ -70,6 +70,8 @@ export interface AgentServices {
   /** Rights of callers of the external listener; null where everybody has all of them. */
   readonly scopeGrants: ScopeGrants | null;
   readonly demoCertificate: DemoCertificate;
+  /** For keys that never leave this process. They get no proof, and SEV-SNP's limits do not apply. */
+  readonly ownTlsKeys: TlsKeys;
 }
 
 export interface AgentServicesInputs extends Pick<
@@ -127,8 +129,9 @@ export function createAgentServices(inputs: AgentServicesInputs): AgentServices 
   const makers = { evidence, quoter: ownQuoter, tlsKeys: createTlsKeys({ ...certifying, proofs }) };
   const isLimited = evidence.variant === 'dstack-amd-sev-snp' && keys.keyProvider.kind === 'kms' && !inputs.isUpstream;
   const { quoter, tlsKeys } = isLimited ? limitedOnSevSnp(makers, deriveProofKey(keys.k256Key)) : makers;
+  const ownTlsKeys = createTlsKeys(certifying);
   const demoCertificate = createDemoCertificate({
-    tlsKeys: createTlsKeys(certifying),
+    tlsKeys: ownTlsKeys,
     now,
     clock: inputs.clock,
     onError: inputs.onDemoCertificateError,
@@ -226,6 +229,7 @@ export function createAgentServices(inputs: AgentServicesInputs): AgentServices 
         ? null
         : createScopeGrants({ ...inputs.access, domainKeys, appId: createOwnAppId(evidence), clock: inputs.clock }),
     demoCertificate,
+    ownTlsKeys,
   };
 }
 

@@ -1,4 +1,5 @@
 import { decodeAttestation } from '../../attestation/wire/decode.js';
+import type { AgentResponseOf } from '../../client/messages.js';
 import { makeProofForAgent, PROOF_KEY_NAME } from '../../lib/crypto/key-proof.js';
 import { equalBytes } from '../../lib/encoding/bytes.js';
 import { hex, parseHex } from '../../lib/encoding/hex.js';
@@ -12,21 +13,30 @@ import { type AgentCall, RefusedArgument } from './agent-http.js';
  * @param knownProofKey for a caller that has the application's keys; others ask the agent for the proof key
  */
 export function createAgentEvidence(call: AgentCall, knownProofKey?: Uint8Array): OwnEvidence {
-  const askForProofKey = async (signal?: AbortSignal): Promise<Uint8Array> =>
-    Buffer.from(String((await call('GetKey', { path: PROOF_KEY_NAME }, signal)).key), 'hex');
+  /** On SEV-SNP, our agent attests 64 bytes only with a proof (spec/key-release.md section 5.4). */
+  let needsProof = false;
+  const askWithProof = async (reportData: Uint8Array, signal?: AbortSignal): Promise<AgentResponseOf<'Attest'>> => {
+    // The agent may have restarted with the keys of another epoch, so the key is not kept.
+    const proofKey =
+      knownProofKey ?? Buffer.from(String((await call('GetKey', { path: PROOF_KEY_NAME }, signal)).key), 'hex');
+    const proof = hex(makeProofForAgent(proofKey, reportData));
+    const response = await call('Attest', { report_data: hex(reportData), proof }, signal);
+    needsProof = true;
+    return response;
+  };
+  const ask = (reportData: Uint8Array, signal?: AbortSignal): Promise<AgentResponseOf<'Attest'>> =>
+    call('Attest', { report_data: hex(reportData) }, signal).catch(async (refusal: unknown) => {
+      if (!(refusal instanceof RefusedArgument)) throw refusal;
+      return askWithProof(reportData, signal).catch((cause: unknown) => {
+        const isRefused = cause instanceof EvidenceSourceError && cause.code === 'DEVICE_FAILED';
+        throw isRefused
+          ? failed(`${refusal.message}. A proof with the key ${PROOF_KEY_NAME} failed too`, cause)
+          : cause;
+      });
+    });
   return {
     async attest(reportData, { signal } = {}) {
-      const request = { report_data: hex(reportData) };
-      const { attestation } = await call('Attest', request, signal).catch(async (refusal: unknown) => {
-        if (!(refusal instanceof RefusedArgument)) throw refusal;
-        // On SEV-SNP, our agent attests 64 bytes only with a proof (spec/key-release.md section 5.4).
-        const proofKey =
-          knownProofKey ??
-          (await askForProofKey(signal).catch((cause: unknown) => {
-            throw failed(`${refusal.message}. A proof needs the key ${PROOF_KEY_NAME}`, cause);
-          }));
-        return call('Attest', { ...request, proof: hex(makeProofForAgent(proofKey, reportData)) }, signal);
-      });
+      const { attestation } = await (needsProof ? askWithProof : ask)(reportData, signal);
       const bytes = typeof attestation === 'string' ? parseHex(attestation) : null;
       if (bytes === null) throw failed('guest agent answered Attest without an attestation');
       const decoded = decode(bytes);

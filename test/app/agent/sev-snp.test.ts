@@ -97,11 +97,14 @@ it('serves our agent in a container, which keeps the rule, also where the proof 
     internal: { address: `unix:${socket}` },
     'internal-v0': { enabled: false },
     'guest-api': { enabled: false },
-    external: { enabled: false },
+    external: { tls: 'ra-tls' },
   };
   const container = createGuestAgentApp(running.files.config(settings), { verifier, clock });
   cleanups.push(() => container.stop(0));
-  await container.start();
+  const address = (await container.start()).external?.address;
+  // The key of its own public port stays in the process, so that certificate has evidence.
+  const publicUrl = `https://127.0.0.1:${address?.kind === 'tcp' ? address.port : 0}/attestation?challenge=01`;
+  expect((await call(null, publicUrl)).json).toHaveProperty('attestation');
   const ask = async (method: string, request: object) =>
     (await call(socket, `http://localhost/${method}`, request)).json;
   expect(await ask('GetToken', { audience: 'vault' })).toHaveProperty('token');

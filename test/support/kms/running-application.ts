@@ -122,6 +122,8 @@ export class RunningApplication {
 
   /** The evidence of an application that attests whatever bytes it is sent. */
   get oracle(): EvidenceSource {
+    // There, only upstream's agent does that.
+    if (this.#platform === 'sev-snp') return this.machine;
     const attest = async (bytes: Uint8Array) => {
       const { attestation } = await this.ask('Attest', { report_data: hex(bytes) });
       return decodeAttestation(Buffer.from(String(attestation), 'hex'));
