@@ -1,6 +1,6 @@
 import type { Socket } from 'node:net';
 import { ANSWER_MS, type Get } from '../attestation/verdict/judge-url.js';
-import type { KeptConnection } from '../http/client/kept-connection.js';
+import { KeptConnection } from '../http/client/kept-connection.js';
 import { connectUnverified } from '../http/client/unpooled.js';
 import { messageChain } from '../lib/errors/base.js';
 import { VerifyInputError } from '../lib/errors/verify-input-error.js';
@@ -18,6 +18,11 @@ export function evidenceOver(kept: KeptConnection, first?: Socket): Get {
     const connect = async (): Promise<Socket> => unused.pop() ?? connectUnverified(url, signal);
     return kept.request(url, { body: null, headers: {}, maxBytes, signal }, connect).catch(noAnswerFrom(url));
   };
+}
+
+export function overOneConnection<T>(use: (get: Get) => Promise<T>): Promise<T> {
+  const kept = new KeptConnection();
+  return use(evidenceOver(kept)).finally(() => kept.close());
 }
 
 /** @throws VerifyInputError UNAVAILABLE */

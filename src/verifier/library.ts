@@ -2,8 +2,6 @@
 import type { EvidenceVerdict, Expected, Input, UrlOptions } from '../attestation/index.js';
 import { urlVerifier } from '../attestation/library/url-request.js';
 import { notAttestedConnection } from '../attestation/verdict/check.js';
-import { KeptConnection } from '../http/client/kept-connection.js';
-import { evidenceOver } from './get-evidence.js';
 
 export * from '../attestation/index.js';
 export { createVerifiedFetch, type VerifiedFetchOptions } from './verified-fetch.js';
@@ -24,8 +22,9 @@ export async function verifyUrl(
     if (URL.parse(url)?.protocol === 'https:' && !isForwardedAccepted(options)) throw notAttestedConnection(HIDDEN_KEY);
     return verify(null);
   }
-  const kept = new KeptConnection();
-  return verify(evidenceOver(kept)).finally(() => kept.close());
+  // Importing node:http loads all of Node's fetch, which a program that has its evidence does not need.
+  const { overOneConnection } = await import('./get-evidence.js');
+  return overOneConnection(verify);
 }
 
 const isForwardedAccepted = ({ accept }: UrlOptions): boolean => Array.isArray(accept) && accept.includes('forwarded');

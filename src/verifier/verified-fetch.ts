@@ -4,7 +4,7 @@ import type { Expected, Input, UrlOptions } from '../attestation/index.js';
 import { usage } from '../attestation/library/arguments.js';
 import { urlVerifier } from '../attestation/library/url-request.js';
 import { agentOver } from '../http/client/checked-agent.js';
-import { VerifiedKeys } from './verified-keys.js';
+import type { VerifiedKeys } from './verified-keys.js';
 
 export type VerifiedFetchOptions = Omit<UrlOptions, 'at' | 'fetch'>;
 
@@ -29,7 +29,8 @@ export function createVerifiedFetch(
   if (options.accept?.includes('forwarded'))
     throw usage('forwarded cannot be accepted here: requests go only to a key that the machine attests');
 
-  const keys = new VerifiedKeys(site, verify);
+  // Imported late for the same reason as in `verifyUrl`.
+  const keys = import('./verified-keys.js').then((module) => new module.VerifiedKeys(site, verify));
   let pool = newPool(keys);
   return fetchThrough(({ origin }) => {
     if (origin !== site.origin) throw refusal(`this fetch calls only ${site.origin}, and not ${origin}`);
@@ -45,11 +46,11 @@ interface Pool {
   endsAt: number;
 }
 
-function newPool(keys: VerifiedKeys): Pool {
+function newPool(keys: Promise<VerifiedKeys>): Pool {
   const pool: Pool = {
     endsAt: Infinity,
     agent: agentOver(async () => {
-      const { socket, endsAt } = await keys.connect();
+      const { socket, endsAt } = await (await keys).connect();
       pool.endsAt = Math.min(pool.endsAt, endsAt);
       return socket;
     }),
