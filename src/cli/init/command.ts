@@ -34,7 +34,7 @@ import {
 } from './identity.js';
 import { makeManifest, type Lock, type Members, type Previous, readPrevious } from '../shared/project/manifest.js';
 import { otherOutputs, pinsOfProject } from '../shared/project/outputs.js';
-import { APP_COMPOSE, EXPECT, LOCK, readExpectIn, SEALED_FILES } from '../shared/project/project.js';
+import { APP_COMPOSE, EXPECT, LOCK, plainHex, readExpectIn, SEALED_FILES } from '../shared/project/project.js';
 import { readSettings, type Settings } from '../shared/project/settings.js';
 import {
   isDevelopmentImage,
@@ -93,7 +93,8 @@ export async function init(given: string | undefined, options: InitOptions, io: 
     { ...options, appId: chosenId ?? published.appId ?? firstId(succession) },
   );
   const { warnings: ofAgent, holders } = checkAgentService(compose, manifest.members['runner'], target.isDevelopment);
-  const deployed = siteOf(previous, published) === 'production' ? previous : null;
+  const isPublished = previous !== null && published.composeHashes?.map(plainHex).includes(hex(sha256(previous.bytes)));
+  const deployed = isPublished === true && siteOf(previous, published) === 'production' ? previous : null;
   if (!target.isDevelopment)
     checkProduction(compose, manifest.members, expected, settings.insecureUnmeasured, deployed);
   const runningId = ownDevelopmentId(succession);

@@ -77,7 +77,7 @@ export function doubtAboutId(succession: Succession, options: IdentityOptions): 
   const doubt = (reason: string): Doubt => ({ appId, reason });
   const before = join(folder, APP_COMPOSE);
   if (appId === undefined) {
-    const mayBeDeployed = previous !== null && !target.isDevelopment && siteOf(previous, published) !== 'development';
+    const mayBeDeployed = previous !== null && decidesKeys(target) && siteOf(previous, published) !== 'development';
     return mayBeDeployed
       ? doubt(`no ${EXPECT} gives the id of ${before}, and a new id gets other keys, so restore that file if you can`)
       : null;
@@ -138,8 +138,11 @@ function sameCommand(
  */
 export function firstId({ target, composeHash }: Succession): string {
   if (target.appId !== undefined) return target.appId;
-  return target.isDevelopment || target.kmsRoot === null ? firstAppId(composeHash) : hex(randomBytes(20));
+  return decidesKeys(target) ? hex(randomBytes(20)) : firstAppId(composeHash);
 }
+
+/** True if a KMS for production derives keys from the id. */
+const decidesKeys = ({ isDevelopment, kmsRoot }: Target): boolean => !isDevelopment && kmsRoot !== null;
 
 /** The id for `--new-id`. It does not follow from the compose hash, which two untouched copies share. */
 export function newAppId(project: Project): string {

@@ -17,7 +17,7 @@ type Pins = { readonly [Key in 'osImages' | 'platforms' | 'gcpProjects']?: Expec
  * Names all faults at once, so that the second try succeeds.
  * @param members of the next `app-compose.json`
  * @param waivers the entries of `insecure_unmeasured`
- * @param previous the previous version, if that was for production
+ * @param previous the previous version, if `init` has accepted it for production
  * @throws CommandError REFUSED
  */
 export function checkProduction(

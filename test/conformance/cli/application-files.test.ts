@@ -21,7 +21,7 @@ const WARNINGS: Record<string, RegExp[]> = {
   'variable-in-healthcheck': [/PORT.*runs.*healthcheck/],
   'variable-in-node-options': [/anybody can seal OPTIONS.*loads code/],
   'variable-in-privileged': [/DEBUG.*privileged/],
-  'variable-of-docker': [/DOCKER_HOST.*docker compose reads/, /DOCKER_HOST/],
+  'variable-of-docker': [/Compose takes DOCKER_HOST from the machine/],
 };
 const REFUSALS = {
   'misspelt-key': 'enviroment',
@@ -54,7 +54,7 @@ it.each(Object.entries(WARNINGS))('warnings of %s', async (name, patterns) => {
     () => 'written',
     ({ code }) => code,
   );
-  expect(outcome).toBe(/^variable-|unpinned/.test(name) ? 'REFUSED' : 'written');
+  expect(outcome).toBe(/^variable-(?!of-docker)|unpinned/.test(name) ? 'REFUSED' : 'written');
   p.enterDevelopment('ee'.repeat(32));
   expect((await p.init()).warnings).toEqual(patterns.map((pattern) => expect.stringMatching(pattern)));
 });
@@ -96,7 +96,10 @@ it('seals, runs and upgrades', { timeout: 120_000 }, async () => {
     'allowed_envs = ["DSTACK_DOCKER_PASSWORD"]\ninsecure_unmeasured = ["services.app.image"]',
   );
   expect(
-    dstack(`init --force --root-ca ${before['key_provider_id']} --os-image ${'ab'.repeat(32)}`, written).status,
+    dstack(
+      `init --force --app-id ${'a1'.repeat(20)} --root-ca ${before['key_provider_id']} --os-image ${'ab'.repeat(32)}`,
+      written,
+    ).status,
   ).toBe(0);
   expect(JSON.parse(p.read('c/app-compose.json'))).toMatchObject({
     ...before,

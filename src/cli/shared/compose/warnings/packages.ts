@@ -17,8 +17,12 @@ export interface RegistryCode {
 type Condition = (operands: readonly string[]) => boolean;
 
 const ALWAYS: Condition = () => true;
-/** Such a verb installs nothing without a name, or only local files. */
-const WITH_NAME: Condition = (operands) => operands.some((text) => !isOption(text) && !/^\.?\.?(\/|$)/.test(text));
+const isLocal = (text: string): boolean => /^\.?\.?(\/|$)/.test(text);
+const WITH_NAME: Condition = (operands) => operands.some((text) => !isOption(text) && !isLocal(text));
+/** Without any operand, the names may come from `xargs`. `--path` is cargo's. */
+const UNLESS_LOCAL: Condition = (operands) =>
+  !operands.some((text) => /^--path(=|$)/.test(text)) && (WITH_NAME(operands) || !operands.some(isLocal));
+const WITH_TOOL: Condition = (operands) => operands.some((text) => /^(run|install|upgrade)$/.test(text));
 const WITH_BRANCH: Condition = (operands) => operands.some((text) => /@(latest|main|master)$/.test(text));
 const WITH_ADDRESS: Condition = (operands) => /^(https?|npm|jsr):./.test(operands.find((one) => !isOption(one)) ?? '');
 
@@ -40,7 +44,11 @@ const rule = (managers: string, verbs: string | null, condition: Condition, kind
 
 const RULES: readonly Rule[] = [
   rule(String.raw`pip[\d.]*`, 'install sync', ALWAYS),
-  rule('pipx uv conda (micro)?mamba gem cargo apt(-get|itude)? yum (micro)?dnf zypper opkg', '(re)?install', WITH_NAME),
+  rule(
+    'pipx uv conda (micro)?mamba gem cargo apt(-get|itude)? yum (micro)?dnf zypper opkg',
+    '(re)?install',
+    UNLESS_LOCAL,
+  ),
   rule('apt(-get|itude)? yum (micro)?dnf apk', '(dist-|full-)?upgrade', ALWAYS),
   rule('apk uv poetry npm pnpm yarn bun bundle', 'add', WITH_NAME),
   rule('npm', 'install i', ALWAYS),
@@ -52,7 +60,7 @@ const RULES: readonly Rule[] = [
   rule('pipx', 'run', WITH_NAME),
   rule('npx bunx uvx', null, WITH_NAME),
   rule('uv', 'sync', ALWAYS, 'lock'),
-  rule('uv', 'tool', WITH_NAME),
+  rule('uv', 'tool', WITH_TOOL),
   rule('go', 'install run get', WITH_BRANCH),
   rule('deno', 'run', WITH_ADDRESS),
   rule('deno', null, WITH_ADDRESS),
