@@ -13,6 +13,7 @@ import {
   keyUsage,
   nameConstraints,
   subjectAltName,
+  subjectConstraint,
   subjectKeyIdentifier,
 } from './standard-extensions.js';
 import type { Validity } from './validity.js';
@@ -39,6 +40,8 @@ export interface CertificateToIssue {
   readonly caPathLength?: number | null;
   /** Host names and IP addresses no certificate under this CA may have (default none). */
   readonly excludedNames?: readonly string[];
+  /** In place of those: a subject that no certificate under this CA may have. */
+  readonly excludedSubject?: SubjectName;
   readonly dstack: DstackExtensions;
 }
 
@@ -72,7 +75,7 @@ export function serialNumber(spki: Uint8Array): Uint8Array {
  * all but self-signed CAs, and strict validators such as Python's enforce that.
  */
 function extensions(certificate: CertificateToIssue, issuer: CertificateIssuer): ExtensionToWrite[] {
-  const { spki, dstack, caPathLength = null } = certificate;
+  const { spki, dstack, caPathLength = null, excludedSubject } = certificate;
   const { subjectAltNames = [], extendedKeyUsage: purposes = [], excludedNames = [] } = certificate;
   const isCa = caPathLength !== null;
   const usage = keyUsage(
@@ -86,6 +89,7 @@ function extensions(certificate: CertificateToIssue, issuer: CertificateIssuer):
     ...(purposes.length === 0 ? [] : [extendedKeyUsage(purposes)]),
     ...(isCa ? [subjectKeyIdentifier(keyIdentifier(spki)), basicConstraints(true, caPathLength)] : []),
     ...(excludedNames.length === 0 ? [] : [nameConstraints(excludedNames)]),
+    ...(excludedSubject === undefined ? [] : [subjectConstraint(subjectNameDer(excludedSubject))]),
     ...dstackExtensions(dstack),
   ];
 }

@@ -16,7 +16,7 @@ import type { Validity } from './validity.js';
 export const RA_CLIENT_NAME: SubjectName = { organization: null, commonName: 'RA-TLS TEMP Cert' };
 export const ROOT_CA_NAME: SubjectName = { organization: 'Dstack', commonName: 'Dstack KMS CA' };
 const TEMP_CA_NAME: SubjectName = { organization: 'Dstack', commonName: 'Dstack Client Temp CA' };
-const APP_CA_NAME: SubjectName = { organization: 'Dstack', commonName: 'Dstack App CA' };
+export const APP_CA_NAME: SubjectName = { organization: 'Dstack', commonName: 'Dstack App CA' };
 
 /** The KMS root, self-signed; App CAs come below it. */
 export function issueRootCa(key: P256Key, validity: Validity): Uint8Array {

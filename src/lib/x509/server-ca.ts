@@ -10,7 +10,7 @@ import { NO_DSTACK_EXTENSIONS } from './dstack-extensions.js';
 import { issueCertificate } from './issue.js';
 import { pathConstraintsOf } from './path-constraints.js';
 import { certificatePem, parsePemChain } from './pem.js';
-import { ROOT_CA_NAME } from './profiles.js';
+import { APP_CA_NAME, ROOT_CA_NAME } from './profiles.js';
 
 const certificateIn = (pem: string) => parseCertificate(parsePemChain(pem, 1)[0]);
 
@@ -18,7 +18,10 @@ const certificateIn = (pem: string) => parseCertificate(parsePemChain(pem, 1)[0]
 export const serverCaOf = perObject((root: CertificateAuthority): string => {
   const { notBefore, notAfter } = certificateIn(root.certificatePem);
   const ca = { subject: ROOT_CA_NAME, spki: root.key.spki, caPathLength: 0, dstack: NO_DSTACK_EXTENSIONS };
-  return certificatePem(issueCertificate({ ...ca, validity: { notBefore, notAfter } }, root));
+  // BoringSSL, and so gRPC for Python, ignores the path length of an anchor but obeys its name constraints.
+  return certificatePem(
+    issueCertificate({ ...ca, excludedSubject: APP_CA_NAME, validity: { notBefore, notAfter } }, root),
+  );
 });
 
 /**

@@ -110,3 +110,12 @@ export function caIssuers(uri: string): ExtensionToWrite {
 export function crlNumber(number: number): ExtensionToWrite {
   return { oid: EXTENSION_OID.crlNumber, critical: false, value: integer(number) };
 }
+
+/**
+ * NameConstraints that exclude the certificates of one subject. It is not critical, because Go would then refuse the CA.
+ * @param subject Name, DER
+ */
+export function subjectConstraint(subject: Uint8Array): ExtensionToWrite {
+  const excluded = contextConstructed(1, sequence(contextConstructed(4, subject)));
+  return { oid: EXTENSION_OID.nameConstraints, critical: false, value: sequence(excluded) };
+}

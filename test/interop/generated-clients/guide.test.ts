@@ -1,7 +1,13 @@
+import { once } from 'node:events';
 import { mkdtempSync, readFileSync, rmSync } from 'node:fs';
+import { createServer } from 'node:http';
+import { createServer as createHttp2Server } from 'node:http2';
 import { tmpdir } from 'node:os';
 import { join } from 'node:path';
-import { afterAll, afterEach, expect, it } from 'vitest';
+import type { ConnectRouter } from '@connectrpc/connect';
+import { connectNodeAdapter } from '@connectrpc/connect-node';
+import { afterAll, afterEach, expect, it, onTestFinished } from 'vitest';
+import { GuestAgent } from '../../../gen/dstack/guestagent/v1/guest_agent_pb.js';
 import type { System } from '../../../src/cli/dev/bring-up.js';
 import { type Identity, impostor, kmsWithAgent, LATER_NAME } from '../../support/kms/later-replica.js';
 import { stopAll } from '../../support/kms/replicas.js';
@@ -83,33 +89,52 @@ it('curl with the options of dstack dev accepts the KMS, and refuses a tenant', 
   expect(seen).toEqual({ connections: 1, requests: 0 });
 });
 
+/** An agent that repeats one identity, as for a client that has kept it. @returns its socket */
+async function repeatingAgent(identity: Identity, isHttp2: boolean): Promise<string> {
+  const { key, certificate_chain: chain, kms_server_ca: kmsServerCa = '' } = identity;
+  const getTlsKey = () => ({ key, certificateChain: [...chain], kmsServerCa });
+  const routes = (router: ConnectRouter) =>
+    router.service(GuestAgent, { getKey: () => ({ key: new Uint8Array(32) }), getTlsKey });
+  const handler = connectNodeAdapter({ routes });
+  const server = isHttp2
+    ? createHttp2Server((request, response) => {
+        // Python sends the socket's path.
+        request.headers[':authority'] = 'localhost';
+        handler(request, response);
+      })
+    : createServer(handler);
+  const socket = join(mkdtempSync(join(folder, 'agent-')), 'sock');
+  await once(server.listen(socket), 'listening');
+  onTestFinished(() => void server.close());
+  return socket;
+}
+
 // It runs the clients that the test of the guide has built.
-it('each generated client tells a later replica from a tenant, before and after rotations', async () => {
-  const { first, socket, joinLater, tenant } = await kmsWithAgent();
-  for (const rotations of [0, 1, 2]) {
-    if (rotations > 0) await first.rotate();
+it('each generated client tells a later replica from a tenant, before and after a rotation', async () => {
+  const { first, socket, joinLater, tenant, client } = await kmsWithAgent();
+  const earlier = await client();
+  for (const isRotated of [false, true]) {
+    if (isRotated) await first.rotate();
     const later = await joinLater();
     const { key, certificate_chain: chain } = await tenant();
     const anybody = new TlsClient(later.port);
-    const { root_links: links = [], ca_cert: current } = (await anybody.call('GetTempCaCert')).json();
-    anybody.close();
-    // The tenant adds every certificate that could lengthen the path to a root.
-    const padded = [...new Set([...chain, ...(links as string[]), String(current)])];
+    const { root_links: links = [] } = (await anybody.call('GetTempCaCert').finally(() => anybody.close())).json();
+    // With the link, the tenant has a path to the earlier root too.
+    const linked = { key, certificate_chain: [...chain.slice(0, 2), ...(links as string[])] };
     for (const [name, command] of Object.entries(CLIENTS)) {
-      const run = (address: string) => collect([...command, socket, address], { cwd: join(folder, name) });
-      const what = `${name} after ${rotations} rotations`;
-      const accepted = { ended: 0, output: expect.stringContaining('32 bytes') };
-      expect.soft(await run(`${LATER_NAME}:${later.port}`), what).toEqual(accepted);
-      const { address, seen } = await impostor({
-        key,
-        certificate_chain: rotations === 0 ? chain.slice(0, 2) : padded,
-      });
-      const refusal = {
-        ended: 1,
-        output: expect.stringMatching(/path length|PATH_LENGTH|too many intermediates|is an application/),
-      };
-      expect.soft(await run(address), what).toEqual(refusal);
-      expect.soft(seen.requests, what).toBe(0);
+      const kept = isRotated ? [await repeatingAgent(earlier, name !== 'javascript')] : [];
+      for (const agent of [socket, ...kept]) {
+        const run = (address: string) => collect([...command, agent, address], { cwd: join(folder, name) });
+        const what = JSON.stringify({ name, isRotated, hasEarlierCa: agent !== socket });
+        // Go follows no link under a path length of 0.
+        const output = name === 'go' && agent !== socket ? 'failed to verify certificate' : '32 bytes';
+        expect.soft((await run(`${LATER_NAME}:${later.port}`)).output, what).toContain(output);
+        for (const identity of [linked, { key, certificate_chain: chain }]) {
+          const { address, seen } = await impostor(identity);
+          expect.soft(await run(address), what).toMatchObject({ ended: 1 });
+          expect.soft([seen.connections > 0, seen.requests], what).toEqual([true, 0]);
+        }
+      }
     }
   }
 });

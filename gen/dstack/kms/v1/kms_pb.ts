@@ -759,7 +759,7 @@ export type GetMetaResponse = Message<"dstack.kms.v1.GetMetaResponse"> & {
   replica?: ReplicaState | undefined;
 
   /**
-   * The name and key of `ca_cert` with a path length of 0, PEM. Only the KMS verifies under it, and no application.
+   * The name and key of `ca_cert` with constraints that exclude the CAs of applications, PEM. Only the KMS verifies under it.
    * Empty from upstream dstack.
    *
    * @generated from field: string server_ca = 1026;

@@ -42,7 +42,7 @@ void main(String[] args) throws Exception {
 }
 
 /** Java ignores the path length of a trust anchor, so this demands that the CA itself has signed the server's certificate. */
-TrustManager onlyTheKms(String serverCa) throws CertificateException, IOException {
+TrustManager onlyTheKms(String serverCa) throws Exception {
   var anchors = CertificateUtils.getX509Certificates(stream(serverCa));
   var manager = AdvancedTlsX509TrustManager.newBuilder()
       .setSslSocketAndEnginePeerVerifier(new AdvancedTlsX509TrustManager.SslSocketAndEnginePeerVerifier() {
