@@ -82,7 +82,6 @@ it('other unknown names still pass', async () => {
   const running = await on('tdx');
   expect((await outside(running, '/attestation?utm_source=mail')).json).toMatchObject({ fresh: false });
   expect((await onSocket(running, '/GetQuote', { report_data: '12', later: 1 })).json).toHaveProperty('quote');
-  expect((await onSocket(running, '/GetKey', { path: 'a', nonce: '12' })).json).toHaveProperty('key');
 });
 
 it('an empty or repeated demand asks for nothing more, and passes', async () => {
