@@ -12,7 +12,7 @@ it("finds the application and the OS image in the answer of Phala's command", as
     exit: 0,
     verdict: {
       summary: expect.stringContaining('operating system as expected'),
-      claims: { composeHash: expect.stringMatching(/^b3ef3745\w+0bfbc$/) },
+      claims: { runtimeEvents: expect.arrayContaining([expect.stringMatching(/^compose-hash=b3ef3745\w+0bfbc$/)]) },
     },
   });
 });
