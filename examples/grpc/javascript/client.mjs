@@ -18,4 +18,4 @@ const nodeOptions = { ca: [identity.kmsServerCa], key: identity.key, cert: ident
 const kms = createClient(KMS, createGrpcTransport({ baseUrl: `https://${kmsAddress}`, nodeOptions }));
 const fromKms = (await kms.getKey({ name: 'my-api-key' })).key;
 
-console.log(`${fromAgent.length} bytes, the same from the KMS: ${Buffer.compare(fromAgent, fromKms) === 0}`);
+process.stdout.write(`${fromAgent.length} bytes, the same from the KMS: ${Buffer.compare(fromAgent, fromKms) === 0}\n`);

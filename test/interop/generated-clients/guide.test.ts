@@ -1,3 +1,4 @@
+import { execFile } from 'node:child_process';
 import { once } from 'node:events';
 import { mkdtempSync, readFileSync, rmSync } from 'node:fs';
 import { createServer } from 'node:http';
@@ -14,7 +15,6 @@ import { stopAll } from '../../support/kms/replicas.js';
 import { follow } from '../../support/page.js';
 import { call } from '../../support/running-agent.js';
 import { TlsClient } from '../../support/tls-client.js';
-import { collect } from '../process.mjs';
 import { startSystem } from '../system.mjs';
 
 const root = join(import.meta.dirname, '../../..');
@@ -26,6 +26,14 @@ afterAll(async () => {
   await running.stop();
   rmSync(folder, { recursive: true });
 });
+
+/** Runs a command, and gives its exit status with all that it has written. */
+const collect = ([command, ...args]: readonly [string, ...string[]], options: { readonly cwd: string }) =>
+  new Promise<{ ended: unknown; output: string }>((resolve) => {
+    execFile(command, args, { ...options, timeout: 600_000 }, (error, stdout, stderr) =>
+      resolve({ ended: error === null ? 0 : (error.signal ?? error.code), output: stdout + stderr }),
+    );
+  });
 
 it('Python accepts the KMS, and applications as server and client, with its default settings', async () => {
   const script = join(import.meta.dirname, 'strict_tls.py');
