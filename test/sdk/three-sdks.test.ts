@@ -73,7 +73,9 @@ describe.each(SDKS)('the SDK for %s', { timeout: 180_000 }, (sdk) => {
         { socket, call: 'getKey', arguments: [name, ...epochs] },
         { socket, call: 'v1.getKey', arguments: [name, 'ed25519', ...epochs] },
       ]);
-    const refused = [`alice/${word}`, `${word}:alice`, `alice/${word}/1`].flatMap(callsWith);
+    const refused = [`alice/${word}`, `${word}:alice`, `alice/${word}/1`, `alice-${word}`, `alice_${word}/1`].flatMap(
+      callsWith,
+    );
     const served = [word, 'null', 'nan']
       .flatMap((name) => [
         `user/${name}.li@example.com`,
@@ -81,6 +83,7 @@ describe.each(SDKS)('the SDK for %s', { timeout: 180_000 }, (sdk) => {
         `tenant/${name}-fung`,
         `Li ${name}`,
       ])
+      .concat('tenant/li-nan', 'user/jennifer_null')
       .flatMap(callsWith);
     const { outcomes } = await callSdk(context, sdk, [...refused, ...served]);
     expect(outcomes).toMatchObject([

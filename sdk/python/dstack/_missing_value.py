@@ -9,8 +9,11 @@ CURRENT: Any = ...
 #: A name that was left out has this value. The signatures say ``str``, so that a type checker refuses None.
 UNNAMED: Any = None
 
-#: An f-string and JSON make these texts of a missing value. Real names have them too, so only a whole part counts.
-_FORMATTED = re.compile(r"(?<![^/:])(None|null|nan|NaN)(?![^/:])| at 0x(?=[0-9a-fA-F]+>)|<built-in ")
+#: An f-string and JSON make these texts of a missing value. Real names have such words too, so one counts only at
+#: the end of a part, and "null" and "nan", which are names of people, only as a whole part.
+_FORMATTED = re.compile(
+    r"((?<![^/:_-])(?:None|NaN)|(?<![^/:])(?:null|nan))(?![^/:])| at 0x(?=[0-9a-fA-F]+>)|<built-in "
+)
 
 
 def check_key_name(parameter: str, name: object) -> None:

@@ -2,8 +2,11 @@
 import { unescape } from 'node:querystring';
 import { onTheWire, type Refuse, typeError } from './options.js';
 
-/** A template makes these texts of a value that is missing. Real names have these words too, so only a whole part counts. */
-const FORMATTED = /(?<![^/:])(?:undefined|null|NaN|Invalid Date)(?![^/:])|\[object \w+\]/;
+/**
+ * A template makes these texts of a value that is missing. Real names have such words too, so one counts only at the end
+ * of a part, and `null`, which is a surname, only as a whole part.
+ */
+const FORMATTED = /(?:(?<![^/:_-])(?:undefined|NaN|Invalid Date)|(?<![^/:])null)(?![^/:])|\[object \w+\]/;
 
 /** No message has another part of the name, which may be a person's. */
 export function checkKeyName(parameter: string, name: unknown, refuse: Refuse = typeError): void {
