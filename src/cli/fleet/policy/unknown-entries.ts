@@ -22,10 +22,11 @@ function unknownEntry({ acknowledged = [] }: Run, value: string, fact: string, r
   return finding('UNKNOWN_ENTRY', value, text);
 }
 
-export function unknownVersions(run: Run, name: string, { id, versions }: App, view: PolicyView | null): Finding[] {
+export function unknownVersions(run: Run, name: string, app: App, view: PolicyView | null): Finding[] {
+  const { id, versions, revocation } = app;
   const { listed, queued } = versionsOf(view, id);
   const accounted = versions.flatMap(({ composeHash, request, wasAllowed, isRevoked }) =>
-    request !== null || (wasAllowed && !isRevoked) ? [composeHash] : [],
+    request !== null || revocation !== null || (wasAllowed && !isRevoked) ? [composeHash] : [],
   );
   return [...new Set([...listed, ...queued]).difference(new Set(accounted))].map((composeHash) => {
     const version = versionName(name, { composeHash });

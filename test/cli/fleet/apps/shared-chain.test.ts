@@ -23,8 +23,24 @@ async function unknownSubjects(): Promise<string[]> {
   return findings.flatMap(({ code, subject = '' }) => (code === 'UNKNOWN_ENTRY' ? [subject] : []));
 }
 
-it("fails the status while a colleague's version waits, and once it is allowed", async () => {
+it('fails the status for an OS image and a queued device of somebody else', async () => {
   await fleet.setUp();
+  const [image, device] = ['0e'.repeat(32), '0d'.repeat(32)];
+  const schedule = (name: string, value: string) =>
+    governance.schedule(node.kms, `${name}AtEpochs(uint256,uint256,bytes32)`, 0n, 0n, `0x${value}`);
+  const executeNow = (name: string, value: string) => schedule(name, value).then((execute) => execute());
+  await executeNow('addOsImageHash', image);
+  const addDevice = await schedule('addKmsDevice', device);
+  const subjects = await unknownSubjects();
+  expect(subjects).toEqual([image, device, expect.stringMatching(/^\w{64}$/)]);
+  await operator.run(`status --without ${subjects.join(' --without 0x')}`);
+  await addDevice();
+  await executeNow('removeKmsDevice', device);
+  await executeNow('removeOsImageHash', image);
+  await operator.run('status');
+});
+
+it("fails the status while a colleague's version waits, and once it is allowed", async () => {
   await operator.run('allow web', 4);
   await importFile(3);
   await operator.run('allow web');
@@ -69,17 +85,6 @@ it('tells the copy that has missed the revocation, and the signers', async () =>
   const words = [DSTACK, 'chain', 'check', '--explain', 'changes/5.json'];
   const { stdout } = await promisify(execFile)(process.execPath, words, { cwd: colleague.directory });
   expect(stdout).toMatch(/warning .*That compose hash was REVOKED in block \d+/);
-});
-
-it('fails the status for an OS image and a device of somebody else', async () => {
-  const [image, device] = ['0e'.repeat(32), '0d'.repeat(32)];
-  const execute = await governance.schedule(node.kms, 'addOsImageHashAtEpoch(uint256,bytes32)', 0n, `0x${image}`);
-  await governance.passDelay();
-  await execute();
-  await governance.schedule(node.kms, 'addKmsDeviceAtEpoch(uint256,bytes32)', 0n, `0x${device}`);
-  const subjects = await unknownSubjects();
-  expect(subjects).toEqual([image, device, expect.stringMatching(/^\w{64}$/)]);
-  await operator.run(`status --without ${subjects.join(' --without 0x')}`);
 });
 
 it('stops an old copy before it describes a machine, even while the newer KMS only waits', async () => {

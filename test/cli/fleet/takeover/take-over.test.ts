@@ -165,7 +165,7 @@ it("prefers the machine's present evidence", async () => {
   await expectWholeFleet(await take(folder, { live: stored('kms-1/info.json') }));
 });
 
-it('gives no number to a version that the contract does not allow', async () => {
+it('records no version that the contract does not allow', async () => {
   const folder = await drafted();
   folder.edit('web/shared/app-compose.json', 'nginx:alpine', 'nginx:next');
   expect(readApps(await take(folder)).get('web')?.versions).toEqual([]);
