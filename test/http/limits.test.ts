@@ -186,10 +186,10 @@ describe('size', () => {
     expect((await raw(listener, ...post(path, `${exact} `, ...headers))).status).toBeGreaterThanOrEqual(400);
   });
 
-  it('too large without ?json is said in protobuf, whatever the content type', async () => {
+  it('too large without ?json is said in the encoding of the content type', async () => {
     const { listener } = await start({}, { limits: { body: 10 } });
     const answer = await raw(listener, ...post('/prpc/GetKey', ' '.repeat(11), 'Content-Type: application/json'));
-    expect(answer.headers['content-type']).toBe('application/octet-stream');
+    expect(answer.headers['content-type']).toBe('application/json');
     expect(answer.body).toContain('failed to read data: payload too large');
   });
 
