@@ -77,11 +77,13 @@ class Token:
 class TlsKey:
     """A private key and its certificates."""
 
-    def __init__(self, key: str, certificate_chain: list[str]) -> None:
+    def __init__(self, key: str, certificate_chain: list[str], kms_server_ca: str | None = None) -> None:
         #: P-256 private key, PKCS#8 PEM.
         self.key = key
         #: Certificates in PEM, leaf first, root last.
         self.certificate_chain = certificate_chain
+        #: With usage_ra_tls and usage_client_auth: the CA in PEM under which only the KMS verifies.
+        self.kms_server_ca = kms_server_ca
 
     def as_uint8array(self, max_length: int | None = None) -> bytes:
         """The private key as PKCS#8 DER, or its first ``max_length`` bytes.

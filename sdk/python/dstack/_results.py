@@ -27,7 +27,7 @@ def read_tls_key(answer: Answer) -> TlsKey:
         answer.invalid("key", "a private key in PEM")
     if not chain or not all(_is_pem(each, "CERTIFICATE") for each in chain):
         answer.invalid("certificate_chain", "a list of certificates in PEM")
-    return TlsKey(key, chain)
+    return TlsKey(key, chain, answer.text("kms_server_ca", "") or None)
 
 
 def _is_pem(text: str, label: str) -> bool:

@@ -67,10 +67,13 @@ export class TlsKey {
   readonly key: string;
   /** Certificates in PEM, leaf first, root last. */
   readonly certificate_chain: readonly string[];
+  /** With `usageRaTls` and `usageClientAuth`: the CA in PEM under which only the KMS verifies. */
+  declare readonly kms_server_ca?: string;
 
-  constructor(key: string, certificateChain: readonly string[]) {
+  constructor(key: string, certificateChain: readonly string[], kmsServerCa = '') {
     this.key = key;
     this.certificate_chain = certificateChain;
+    if (kmsServerCa !== '') this.kms_server_ca = kmsServerCa;
   }
 
   get __name__(): 'GetTlsKeyResponse' {

@@ -24,7 +24,7 @@ export function readTlsKey(answer: Answer): TlsKey {
   if (!isPem(key, 'PRIVATE KEY')) answer.invalid('key', 'a private key in PEM');
   if (chain.length === 0 || !chain.every((each) => isPem(each, 'CERTIFICATE')))
     answer.invalid('certificate_chain', 'a list of certificates in PEM');
-  return new TlsKey(key, chain);
+  return new TlsKey(key, chain, answer.text('kms_server_ca', ''));
 }
 
 function isPem(text: string, label: string): boolean {

@@ -4,12 +4,14 @@ import { X509Certificate } from 'node:crypto';
 import { readFileSync, writeFileSync } from 'node:fs';
 import { promisify } from 'node:util';
 import { afterEach, expect, it } from 'vitest';
+import { DstackClient } from '../../../sdk/typescript/src/index.js';
 import { printServerCa } from '../../../src/cli/kms/server-ca.js';
 import { verifiedServerCa } from '../../../src/lib/x509/server-ca.js';
 import type { CommandIo } from '../../../src/cli/command-io.js';
 import { impostor, kmsWithAgent, LATER_NAME } from '../../support/kms/later-replica.js';
 import { Replica } from '../../support/kms/replica.js';
 import { stopAll } from '../../support/kms/replicas.js';
+import { requireProgram } from '../../support/require-program.js';
 import { TlsClient } from '../../support/tls-client.js';
 
 afterEach(stopAll);
@@ -58,4 +60,18 @@ it("a server CA has the root's key and no room for an application's CA, and noth
   expect(verifiedServerCa(serverCa, readFileSync(`${kms.workspace.keys}/tmp-ca.crt`, 'utf8'))).toBeNull();
   for (const other of [root, '', 'no certificate']) expect(verifiedServerCa(other, root)).toBeNull();
   expect(verifiedServerCa(serverCa + root, root) ?? serverCa).toBe(serverCa);
+});
+
+it('the SDKs for TypeScript and Python pass the server CA on', async (context) => {
+  const { socket, client } = await kmsWithAgent();
+  const { kms_server_ca: serverCa } = await client();
+  expect(serverCa).toContain('BEGIN CERTIFICATE');
+  const wanted = { usageRaTls: true, usageClientAuth: true, usageServerAuth: false };
+  expect((await new DstackClient(socket).getTlsKey(wanted)).kms_server_ca).toBe(serverCa);
+  requireProgram(context, 'python3');
+  const script = `import sys, dstack
+key = dstack.DstackClient(sys.argv[1]).get_tls_key(usage_ra_tls=True, usage_client_auth=True, usage_server_auth=False)
+print(key.kms_server_ca, end="")`;
+  const cwd = new URL('../../../sdk/python', import.meta.url);
+  expect((await promisify(execFile)('python3', ['-c', script, socket], { cwd })).stdout).toBe(serverCa);
 });
