@@ -92,7 +92,7 @@ function developmentTarget(file: string, system: DevelopmentSystem, kmsRoot: str
     keyProvider: 'kms',
     kmsRoot,
     isDevelopment: true,
-    label: 'that of dstack dev; use --root-ca for production',
+    label: 'that of dstack dev, since this shell has its env file; for production, add --production or --root-ca',
     osImages: [osImage],
     platformRules: { platforms: platform === undefined ? null : [platform], gcpProjects },
     gpus: gpus || undefined,
