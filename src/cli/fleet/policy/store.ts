@@ -19,6 +19,7 @@ import { assertNoSharedEnclaveImage } from '../../policy/enclave-images.js';
 import { type FleetFile, hasDatabase } from '../../shared/fleet-file/fleet-file.js';
 import { policyOptions } from '../../shared/fleet-file/policy-places.js';
 import { namesPlatforms } from '../../shared/project/platforms.js';
+import { recordTries } from '../apps/tried-requests.js';
 import type { Run } from '../run.js';
 import { demandPolicyInForce } from '../state/demand.js';
 import { finding } from '../finding.js';
@@ -70,7 +71,7 @@ async function propose(run: Run, place: string, change: Change): Promise<Progres
   const text = [
     `Waiting for you: the request to ${inWords(edits)} is saved, but not known to be in force:`,
     ...behind.map(({ replica, reason }) => `  ${replica}: ${reason}`),
-    `Check that the policy service runs and reads ${place} itself.`,
+    `Start each replica that is down, and check that the policy service runs and reads ${place} itself.`,
   ];
   return { wait: { ...finding(change.code, change.subject, text), who: 'you' }, done: [], created };
 }
@@ -87,6 +88,7 @@ async function save(run: Run, place: string, edits: readonly Edit[], isRevoking:
   if (trial.text === before) return;
   const { warning = null } = isRevoking ? {} : await demandPolicyInForce(run);
   if (warning !== null) say(warning);
+  if (edits.some(({ kind }) => kind === 'allow-version')) await recordTries(run, await loadPolicy(place), edits);
   say(`Changing the policy: ${withValues(edits)}.`);
   await editPolicy(place, (policy) => void makeAll(fleet, policy, edits));
   for (const note of notes) say(note);

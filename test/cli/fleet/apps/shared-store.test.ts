@@ -101,6 +101,22 @@ it('fails the status for a revoked version that is back, and for an OS image of 
   await operator.editPolicy(`revoke --os-image ${'0e'.repeat(32)}`);
 });
 
+it('finishes no interrupted request for a version that was revoked since', async () => {
+  mine.release('web', 4);
+  await operator.start('allow web', (line) => line.startsWith('Changing the policy'));
+  const { appId, composeHash } = mine.identityOf('web#3');
+  // The kill may have come before the edit.
+  for (const verb of ['allow', 'revoke'])
+    await operator.editPolicy(`${verb} --app-id ${appId} --compose-hash ${composeHash}`);
+  await operator.start('apply');
+  await mine.run('apply');
+  await mine.expectRefusal('web#3', 'a');
+  expect(await mine.run('allow web', 1)).toContain('web#3, which was revoked');
+  await mine.run('allow web --again web#3');
+  await mine.expectKey('web#3', 'a');
+  await mine.run('revoke web#3');
+});
+
 it('stops an old copy before it describes a machine', async () => {
   practice.addReplicas('c');
   await operator.run('apply', 4);
