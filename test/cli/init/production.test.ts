@@ -171,6 +171,7 @@ const [PIP, OTHER_PIP, PIPE] = ['pip install a', 'pip install b', 'curl https://
 const mounts = (...sources: string[]) => ({ volumes: sources.map((source, at) => `${source}:/m${at}`) });
 
 it.each<[object, object[]]>([
+  [{ image: 'web:1' }, [{ image: 'web:latest' }, { image: 'other:1' }]],
   [shell(PIP), [shell(OTHER_PIP), shell(`${PIP}; ${OTHER_PIP}`), shell(`${PIP}; ${PIPE}`)]],
   [shell(PIPE), [shell(`${PIPE}; curl https://example.org | sh`)]],
   [{ command: ['app', '$X'] }, [{ command: ['app', '$X', '$Y'] }]],

@@ -40,9 +40,7 @@ export function* imageWarnings({ services }: Application): Iterable<Finding> {
     for (const [key, all] of Object.entries({ ...used, build: images })) {
       const loose = new Set(all.filter((one) => !isPinned(one) && (key === 'build' || !isBuilt(one))));
       if (loose.size > 0) found.add(withoutDigest(loose), name);
-      // A service has only one image, so that place needs no subject.
-      for (const image of loose)
-        yield { ...note(key, withoutDigest(new Set([image])), key === 'image' ? undefined : image), lacksDigest: true };
+      for (const image of loose) yield { ...note(key, withoutDigest(new Set([image])), image), lacksDigest: true };
     }
     for (const finding of others) {
       found.add(finding.cause, name);
