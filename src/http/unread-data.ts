@@ -7,6 +7,9 @@ import type { MethodOptions } from './method.js';
 /** Longest part of an unknown name that an error repeats, in characters. */
 const MAX_ECHO = 64;
 
+/** A method that is not strict refuses an unknown field whose name, as `normalizedName` writes it, begins so. */
+const EPOCH = /^(?:rootep|appep|epoch)/;
+
 /** Names under which callers demand that evidence holds their bytes, as `normalizedName` writes them. */
 const DEMANDS: ReadonlySet<string> = new Set([
   'challenge',
@@ -104,7 +107,12 @@ export class UnreadData {
   checkNamed(message: Message, json: string | null): void {
     const [first] = this.#nameFields;
     if (first === undefined || hasAny(message, this.#nameFields)) return;
-    if (json === null || Reflect.get(JSON.parse(json) as object, first.name) === null) throw missingName(first.name);
+    if (json === null) throw missingName(first.name);
+    const sent = JSON.parse(json) as Record<string, unknown>;
+    // The empty name under another field, such as `path` for `domain`, asks for the key of another API.
+    const isMisnamed =
+      !(first.name in sent) && Object.keys(sent).some((name) => !this.#names.has(name) && sent[name] === '');
+    if (isMisnamed || sent[first.name] === null) throw missingName(first.name);
   }
 
   /** For methods without arguments, which ignore everything else. */
@@ -114,9 +122,9 @@ export class UnreadData {
         throw invalidArgument(`unknown field \`${name.slice(0, MAX_ECHO)}\`: ${this.#takes()}`);
   }
 
-  /** Without such a field, the evidence would lack the caller's bytes. */
+  /** Without such a field, the call would be about another epoch, or its evidence would lack the caller's bytes. */
   #isBinding(name: string): boolean {
-    return this.#givesEvidence && isDemand(name);
+    return EPOCH.test(normalizedName(name)) || (this.#givesEvidence && isDemand(name));
   }
 
   /** A client of several services may send its bytes under each name that one of them reads. */

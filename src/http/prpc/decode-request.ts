@@ -14,7 +14,7 @@ import { parseQuery } from './query-tree.js';
 
 type Request = MessageShape<DescMessage>;
 
-/** How much of a body that is not read is searched for a demand. */
+/** How much of a body that is not read is searched for an epoch or a demand. */
 const SEARCHED_BYTES = 4096;
 
 /** The message in the body of a POST. Throws ServiceError INVALID_ARGUMENT. */

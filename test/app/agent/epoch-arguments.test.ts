@@ -27,6 +27,9 @@ it('no path of the agent drops an epoch', async () => {
     ['/GetTlsKey?root_epoch=0', { subject: 'db' }],
     ['/Sign', { algorithm: 'ed25519', data: '00', app_epoch: 0 }],
     ['/v1/IssueCert', { subject: 'db', app_epoch: 0 }],
+    ['/Info', { root_epoch: 0 }],
+    ['/Info?root_epoch=0', null],
+    ['/Info?root_epoch=0', {}],
   ] as const) {
     const { status, json } = await onSocket(agent, path, body);
     expect([status, JSON.stringify(json)], `${path} ${JSON.stringify(body)}`).toEqual([
