@@ -124,8 +124,9 @@ describe('requireSessionBinding', () => {
         usage_ra_tls: true,
       });
       const identity = { key: String(json['key']), cert: (json['certificate_chain'] as string[]).join('') };
-      expect(await kms(method, { name: 'n' }, identity)).toMatchObject(NOT_BOUND);
-      expect(await kms(method, { name: 'n' }, await attestedIdentity(fleet.port, machineOf(app)))).not.toHaveProperty(
+      const request = method === 'GetKey' ? { name: 'n' } : {};
+      expect(await kms(method, request, identity)).toMatchObject(NOT_BOUND);
+      expect(await kms(method, request, await attestedIdentity(fleet.port, machineOf(app)))).not.toHaveProperty(
         'error',
       );
     },
