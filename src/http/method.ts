@@ -60,6 +60,8 @@ export interface MethodOptions<O extends DescMessage> {
   readonly mainFields?: readonly string[];
   /** Refuses every unknown field that has a value. For the methods that give a key, a certificate or a signature. */
   readonly strict?: boolean;
+  /** Fields that upstream's earlier guests send in JSON, and that have no effect. */
+  readonly retiredFields?: readonly string[];
   /**
    * The fields that choose the key. Only the form of upstream's SDKs may lack them all. An empty one in a GET, or a
    * `null`, comes from an unset variable.

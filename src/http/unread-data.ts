@@ -49,12 +49,12 @@ export class UnreadData {
   readonly #nameFields: readonly DescField[];
 
   constructor(method: DescMethodUnary, options: MethodOptions<never>) {
-    const { mainFields = [], nameFields = [], exact = false, strict = false } = options;
+    const { mainFields = [], nameFields = [], retiredFields = [], exact = false, strict = false } = options;
     const { input } = method;
     this.exact = exact;
     this.#method = method;
     this.#strict = strict;
-    this.#names = new Set(input.fields.map(({ name }) => name));
+    this.#names = new Set([...input.fields.map(({ name }) => name), ...retiredFields]);
     this.#givesEvidence = method.output.fields.some(({ name }) => EVIDENCE.has(name));
     this.#main = fieldsNamed(input, mainFields);
     this.#nameFields = fieldsNamed(input, nameFields);

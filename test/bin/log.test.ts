@@ -56,7 +56,7 @@ test('a log nobody reads holds up no call; once it is read, it says how many lin
   await Promise.all(Array.from({ length: 8 }, caller));
   const counted = Number(/^dstack_log_lines_dropped_total (\d+)$/m.exec(await text('/metrics'))?.[1]);
   expect(counted).toBeGreaterThan(0);
-  expect(await status('/GetKey')).toBe(200);
+  expect(await status('/GetKey?path=a')).toBe(200);
 
   const read = readAll(reader);
   child.kill('SIGTERM');

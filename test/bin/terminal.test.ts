@@ -84,7 +84,7 @@ test('an agent gives keys while its terminal is stopped, and then says in words 
   const { status, text } = agentClient(directory);
   while (/^dstack_log_lines_dropped_total 0$/m.test(await text('/metrics')))
     await Promise.all(Array.from({ length: 50 }, () => status('/GetKey?algorithm=none')));
-  expect(await status('/GetKey')).toBe(200);
+  expect(await status('/GetKey?path=a')).toBe(200);
   press(CTRL_Q);
   expect(await line('were dropped')).toMatch(/^[\d:]{8} warning: \d+ lines of the log/);
 }, 120_000);

@@ -55,7 +55,7 @@ it('get-keys prints the keys in the form and order of the existing command', asy
   const io = pipe();
   const rootCa = join(await scratch(), 'root.pem');
   writeFileSync(rootCa, ROOT_PEM);
-  expect(await getAppKeys(options(kms, { rootCa, appId: `0x${appId}` }), io, machine), io.printed.err).toBe(0);
+  expect(await getAppKeys(options(kms, { rootCa }), io, machine), io.printed.err).toBe(0);
   const keys = JSON.parse(io.printed.out) as Record<string, unknown>;
   expect(io.printed.out).toBe(`${JSON.stringify(keys, null, 2)}\n`);
   expect(Object.keys(keys)).toEqual([

@@ -96,7 +96,7 @@ export function kmsService(dependencies: KmsDependencies, metrics: MetricsText |
           const { rootCaCert, gatewayAppId, ...keys } = await releaseAppKey(asked, release);
           return { caCert: rootCaCert, tproxyAppId: gatewayAppId, gatewayAppId, ...keys };
         },
-        { maxBody: APP_KEY_BODY, strict: true, releases: true },
+        { maxBody: APP_KEY_BODY, strict: true, retiredFields: ['app_compose', 'upgradable'], releases: true },
       ),
 
       ...handoverRows('rpc', () => dependencies),
