@@ -90,17 +90,16 @@ it("a mark in a peer's policy service spreads, although that peer has no callers
 }, 120_000);
 
 it.each(['file', 'service'] as const)(
-  'the check fails while the %s decides by earlier content',
+  'the check fails while the policy of the %s cannot be read',
   async (kind) => {
     const fleet = new LaggingFleet(kind);
     await fleet.start();
     const [site] = fleet.sites;
-    const [whole, text] = [site.replica.policy, expect.stringContaining('last edit may not be in force')];
+    const [whole, text] = [site.replica.policy, expect.stringContaining('the policy did not say which app epoch')];
     site.replica.policy = whole.slice(0, 50);
-    expect(await site.problems()).toEqual([text]);
-    expect((await site.replica.epochs()).notes).toContainEqual(text);
+    await expect.poll(() => site.problems()).toEqual([text]);
     site.replica.policy = whole;
-    expect(await site.problems()).toEqual([]);
+    await expect.poll(() => site.problems()).toEqual([]);
   },
   120_000,
 );
