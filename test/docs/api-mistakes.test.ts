@@ -17,7 +17,11 @@ const MISTAKES = [
     400,
     'unknown field `pat`: GetKey takes path, purpose, algorithm, root_epoch, app_epoch, with_epochs',
   ],
-  ['/Attest -d \'{"reportData":"1234"}\'', 400, 'unknown field `reportData`: Attest takes report_data, challenge'],
+  [
+    '/Attest -d \'{"reportData":"1234"}\'',
+    400,
+    'unknown field `reportData`: Attest takes report_data, challenge, site_statement, proof',
+  ],
   [
     '/GetTlsKey -d \'{"subject":"a","altNames":["a.example"]}\'',
     400,

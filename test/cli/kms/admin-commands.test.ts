@@ -45,7 +45,9 @@ describe('the commands for a running KMS', () => {
       { changes: [], need_restart: ['core.site_name'], problems: [expect.stringContaining('is not valid JSON')] },
     ]);
 
-    expect(await at('status')).toEqual([1, expect.stringMatching(/serving, ready[^]*may not be in force.*: policy/)]);
+    await expect
+      .poll(() => at('status'), { timeout: 30_000 })
+      .toEqual([1, expect.stringMatching(/NOT READY[^]*failed +policy .*not valid JSON/)]);
 
     expect(await at('drain')).toEqual([0, expect.stringContaining('not ready any more')]);
     expect((await client.get('/ready')).status).toBe(503);
