@@ -35,6 +35,8 @@ it('an image is measured, and an enclave gets its keys through the relay', async
       'dstack relay': `dstack relay --listen ${relay}`,
       'jq -r .ca_cert': `node -p 'JSON.parse(fs.readFileSync(0)).ca_cert'`,
       'vsock://3:3128': relay,
+      // The agent's evidence names the application.
+      ' --app-id "$APP_ID"': '',
       '--output keys.json': `--output keys.json ${simulated}`,
     },
   });
