@@ -124,9 +124,9 @@ describe('requireSessionBinding', () => {
         usage_ra_tls: true,
       });
       const identity = { key: String(json['key']), cert: (json['certificate_chain'] as string[]).join('') };
-      const request = method === 'GetKey' ? { name: 'n' } : {};
-      expect(await kms(method, request, identity)).toMatchObject(NOT_BOUND);
-      expect(await kms(method, request, await attestedIdentity(fleet.port, machineOf(app)))).not.toHaveProperty(
+      const message = method === 'GetKey' ? { name: 'n' } : {};
+      expect(await kms(method, message, identity)).toMatchObject(NOT_BOUND);
+      expect(await kms(method, message, await attestedIdentity(fleet.port, machineOf(app)))).not.toHaveProperty(
         'error',
       );
     },

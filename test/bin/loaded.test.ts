@@ -16,7 +16,7 @@ function run(...args: string[]): { readonly modules: readonly string[]; readonly
 
 /** What declaring commands takes. The services have more than 600 modules, and each costs time. */
 const LIGHT =
-  /^(commander\/|src\/(bin|lib\/errors)\/|src\/(cli\/([a-z/-]+\/(admin-)?definition|program|root-command|run-program|online-options|new-keys-options|terminal-io)|lib\/tested-upstream|daemon\/heap-limits|http\/client\/lookup-time|lib\/files\/build-version|attestation\/certificate-fetcher|lib\/config\/(proxy-address|quick-start)|lib\/encoding\/printable)\.js)/;
+  /^(commander\/|src\/(bin|lib\/errors)\/|src\/(cli\/([a-z/-]+\/(admin-)?definition|program|root-command|run-program|shared-options|terminal-io)|daemon\/heap-limits|http\/client\/lookup-time|lib\/files\/build-version|attestation\/certificate-fetcher|lib\/config\/(proxy-address|quick-start)|lib\/encoding\/printable)\.js)/;
 /** Readers of option values. */
 const READERS =
   /^src\/(cli\/option-values|lib\/encoding\/(hex|enum)|lib\/files\/path|daemon\/config\/log-level|kms\/config\/expected-root|attestation\/(tee-variant|platform-rules)|attestation\/dcap\/(tcb-status|pccs-pin))\.js/;

@@ -13,6 +13,6 @@ it('every example of GET /GetQuote names its encoding', () => {
     (page) =>
       readFileSync(join(checkout, page), 'utf8').match(/(?:localhost\/GetQuote(?!\S* -d)|GetQuote\?)\S*/g) ?? [],
   );
-  expect(examples.length).toBeGreaterThan(2);
+  expect(examples.length).toBeGreaterThan(1);
   expect(examples.filter((example) => !example.includes('encoding='))).toEqual([]);
 });

@@ -1,7 +1,6 @@
 import { Command, Option } from 'commander';
 import { chainAddress as address, chainBytes as bytes, several, wholeNumber } from '../option-values.js';
-import { addNewKeysOptions } from '../new-keys-options.js';
-import { addRootEvidenceOptions } from '../online-options.js';
+import { addNewKeysOptions, addRootEvidenceOptions } from '../shared-options.js';
 import { printOnTerminal } from '../terminal-io.js';
 import type { AskFolder } from './explain.js';
 import type { ChainAction, ChainOptions } from './options.js';

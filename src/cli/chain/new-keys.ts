@@ -3,7 +3,7 @@ import type { Hex } from '../../kms/policy/chain/abi.js';
 import { APP } from '../../kms/policy/chain/functions.js';
 import { hex } from '../../lib/encoding/hex.js';
 import { CommandError } from '../../lib/errors/command-error.js';
-import type { NewKeysOptions } from '../new-keys-options.js';
+import type { NewKeysOptions } from '../shared-options.js';
 import { bootsOnOldDisk, composeFilesOf, strandedVersions, strandingRefusal } from '../shared/project/new-keys.js';
 import { listAllowed } from './allowed-entries.js';
 import { inParallel } from './in-parallel.js';

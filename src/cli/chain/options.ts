@@ -1,5 +1,5 @@
 import type { Hex } from '../../kms/policy/chain/abi.js';
-import type { NewKeysOptions } from '../new-keys-options.js';
+import type { NewKeysOptions } from '../shared-options.js';
 import type { RootEvidenceOptions } from '../shared/evidence/root-options.js';
 
 export type ChainAction = 'check' | 'register' | 'revoke';

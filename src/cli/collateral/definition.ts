@@ -5,7 +5,7 @@ import {
   certificateHostsOf,
   type OnlineOptions,
   placesOf,
-} from '../online-options.js';
+} from '../shared-options.js';
 import { several } from '../option-values.js';
 import { terminalIo } from '../terminal-io.js';
 import type { FetchOptions } from './fetch.js';

@@ -1,5 +1,5 @@
 import { Command, Option } from 'commander';
-import { addCollateralServices } from '../online-options.js';
+import { addCollateralServices } from '../shared-options.js';
 import { endpointOption, several } from '../option-values.js';
 import type { DoctorOptions } from './settings.js';
 

@@ -21,7 +21,7 @@ import { type CommandIo, readInput } from '../command-io.js';
 import { developmentRoots, rootToPin } from '../shared/development/roots.js';
 import { type DevelopmentSystem, developmentSystem } from '../shared/development/system-file.js';
 import { rootOf } from '../root-option.js';
-import type { OnlineOptions } from '../online-options.js';
+import type { OnlineOptions } from '../shared-options.js';
 import type { OnlinePlaces } from '../online-sources.js';
 import { readNamed } from '../run-command.js';
 import { shellWord } from '../shell-word.js';

@@ -5,7 +5,7 @@ import { CommandError } from '../../lib/errors/command-error.js';
 import { EvidenceSourceError } from '../../lib/errors/evidence-source-error.js';
 import { withRemedies } from '../remedies.js';
 import type { CommandResult } from '../command-result.js';
-import type { NewKeysOptions } from '../new-keys-options.js';
+import type { NewKeysOptions } from '../shared-options.js';
 import { asCommandError } from '../run-command.js';
 import { apply } from './apply.js';
 import { allow } from './apps/allow.js';

@@ -1,7 +1,7 @@
 // The options and help texts of `dstack fleet`. The code of a command is loaded only when that command runs.
 import { Command, Option } from 'commander';
 import type { AskFolder } from '../chain/explain.js';
-import { addNewKeysOptions, freshDiskOption } from '../new-keys-options.js';
+import { addNewKeysOptions, freshDiskOption } from '../shared-options.js';
 import { epochArgument, oneHexArgument, several } from '../option-values.js';
 import type { AskFleet } from '../policy/confirmation.js';
 import type { RotateOptions } from './commands.js';

@@ -1,7 +1,7 @@
 // One run of a fleet command. It keeps no journal: each step is chosen from the state that it finds.
 import { setTimeout as delay } from 'node:timers/promises';
 import { CommandError } from '../../lib/errors/command-error.js';
-import type { NewKeysOptions } from '../new-keys-options.js';
+import type { NewKeysOptions } from '../shared-options.js';
 import type { Finding } from './finding.js';
 import type { FleetFile } from '../shared/fleet-file/fleet-file.js';
 

@@ -1,5 +1,4 @@
 import { Command, Option } from 'commander';
-import { TESTED_UPSTREAM_TAG } from '../../lib/tested-upstream.js';
 import type { MeasureOptions } from './measure.js';
 import { printOnTerminal } from '../terminal-io.js';
 
@@ -7,7 +6,7 @@ const MORE_HELP = `
 With --compose, it also prints the values of a policy: compose_hash, app_id, mr_system and
 mr_aggregated. For a KMS, register those marked "running", and for others those marked "starting".
 A value that the inputs do not decide is "unknown", followed by each candidate with its condition.
-For an image that is newer than the tested upstream dstack ${TESTED_UPSTREAM_TAG}, these values are refused
+For an image that is newer than the tested release of upstream dstack, these values are refused
 unless --events names what it measures.
 
 On TDX, it assumes that the host has PCI hotplug off, as the VMM of upstream dstack 0.6 has by

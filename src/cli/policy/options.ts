@@ -13,7 +13,7 @@ import {
   shellSystem,
 } from '../shared/development/system-file.js';
 import { readPolicyPlace } from '../shared/fleet-file/policy-places.js';
-import type { NewKeysOptions } from '../new-keys-options.js';
+import type { NewKeysOptions } from '../shared-options.js';
 import { readNamed } from '../run-command.js';
 import type { PlatformOptions } from './platforms.js';
 

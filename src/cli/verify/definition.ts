@@ -1,6 +1,6 @@
 import { Command, Option } from 'commander';
 import { PLATFORMS } from '../../attestation/tee-variant.js';
-import { addPlaceOptions, type OnlineOptions, placesOf } from '../online-options.js';
+import { addPlaceOptions, type OnlineOptions, placesOf } from '../shared-options.js';
 import { chainAddress, once, several, wholeNumber } from '../option-values.js';
 import { terminalIo } from '../terminal-io.js';
 import type { VerifyCommandOptions } from './command.js';

@@ -13,7 +13,7 @@ import { decodeAttestation, encodeAttestation } from '../../../src/attestation/w
 import { parsePemChain } from '../../../src/lib/x509/pem.js';
 import { runCollateralFetch, type FetchOptions } from '../../../src/cli/collateral/fetch.js';
 import { runCollateralShow } from '../../../src/cli/collateral/show.js';
-import { addPlaceOptions } from '../../../src/cli/online-options.js';
+import { addPlaceOptions } from '../../../src/cli/shared-options.js';
 import { runVerify } from '../../../src/cli/verify/command.js';
 import { evidenceIndex } from '../../support/attestation/evidence-index.js';
 import { vector, vectorText } from '../../support/vectors.js';

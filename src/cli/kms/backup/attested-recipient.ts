@@ -9,7 +9,7 @@ import { CommandError } from '../../../lib/errors/command-error.js';
 import { VerifyInputError } from '../../../lib/errors/verify-input-error.js';
 import { CHALLENGE_BYTES, restoreReportData } from '../../../kms/backup/share-transport.js';
 import { type CommandIo, readInput } from '../../command-io.js';
-import { type OnlineOptions, placesOf } from '../../online-options.js';
+import { type OnlineOptions, placesOf } from '../../shared-options.js';
 import { isUndecided } from '../../../attestation/verdict/summary.js';
 import { type SnpCommandOptions, snpOptionsOf } from '../../verify/sev-snp.js';
 import { sourcesOf } from '../../collateral/sources.js';

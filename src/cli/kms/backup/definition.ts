@@ -8,7 +8,7 @@ import { VerifyInputError } from '../../../lib/errors/verify-input-error.js';
 import { readExpectedRoot } from '../../../kms/config/expected-root.js';
 import type { CommandIo } from '../../command-io.js';
 import type { CommandResult } from '../../command-result.js';
-import { addPlaceOptions } from '../../online-options.js';
+import { addPlaceOptions } from '../../shared-options.js';
 import { hexArgument, once, optionValue } from '../../option-values.js';
 import { printOnTerminal, terminalIo } from '../../terminal-io.js';
 import { adminCommand, administer } from '../admin-definition.js';

@@ -3,7 +3,7 @@
 import { parseJsonDocument } from '../../../client/json-document.js';
 import type { AppCompose } from '../../../guest-agent/app-compose.js';
 import { hex } from '../../../lib/encoding/hex.js';
-import type { NewKeysOptions } from '../../new-keys-options.js';
+import type { NewKeysOptions } from '../../shared-options.js';
 import { readAppCompose } from './project.js';
 
 export const SEE_DISKS = 'See "Disks" in docs/guides/rotating-keys.md';

@@ -1,3 +1,4 @@
+// Options that several commands have.
 import { type Command, InvalidArgumentError, Option } from 'commander';
 import type { OnlinePlaces } from './online-sources.js';
 import type { GpuServices } from '../attestation/gpu/published.js';
@@ -105,3 +106,20 @@ export function addRootEvidenceOptions(command: Command): Command {
     .option('--accept <name>', 'a TCB status, an advisory or another finding, as for `dstack verify`', several)
     .option('--insecure-unverified', 'verify nothing: for a recovery, once the KMS that made the root is retired');
 }
+
+/** The options of every command that gives an application new keys on purpose. shared/project/new-keys.ts has the rule. */
+export interface NewKeysOptions {
+  readonly freshDisk?: boolean | undefined;
+  /** Paths of app-compose.json files. */
+  readonly compose?: readonly string[] | undefined;
+  readonly reseal?: boolean | undefined;
+}
+
+export const freshDiskOption = (): Option =>
+  new Option('--fresh-disk', 'the owner will deploy on fresh disks, so the old ones need not open under the new keys');
+
+export const addNewKeysOptions = (command: Command): Command =>
+  command
+    .addOption(freshDiskOption())
+    .option('--compose <file>', 'app-compose.json of a version that keeps its disk; may be repeated', several)
+    .option('--reseal', 'the owner will seal its secrets again before a machine restarts');
