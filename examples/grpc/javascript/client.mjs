@@ -1,3 +1,4 @@
+// @ts-check
 // Gets a key from the agent, then from the KMS. Arguments: the agent's socket, host:port of the KMS.
 import { createClient } from '@connectrpc/connect';
 import { createConnectTransport, createGrpcTransport } from '@connectrpc/connect-node';
