@@ -185,11 +185,11 @@ const PARTS: Readonly<Record<string, readonly Row[]>> = {
     },
     {
       codes: ['UNKNOWN_KMS'],
-      text: "The policy allows a KMS that this folder does not know. The subject is its measurement. No machine is created and no root is activated until you have a colleague's newer folder, revoke that KMS, or give `--without <measurement>`.",
+      text: "The policy allows a KMS that this folder does not know. The subject is its measurement. No machine is created and no root is activated until you have a colleague's newer folder, revoke that KMS, or pass `--without <measurement>`.",
     },
     {
       codes: ['UNKNOWN_ENTRY'],
-      text: "The policy has an entry, in force or queued, that this folder does not account for: a version of a named application, an OS image on which one can run, or on a chain a KMS device, a root or any waiting operation. Get a colleague's newer folder, take the entry back, or give `--without <hash>`.",
+      text: "The policy has an entry, active or queued, that this folder does not account for: a version of a named application, an OS image on which one can run, or on a chain a KMS device, a root or any waiting operation. Get a colleague's newer folder, take the entry back, or pass `--without <hash>`.",
     },
     {
       codes: ['VALUE_FROM_BEFORE_LEAK'],

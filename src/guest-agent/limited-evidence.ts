@@ -71,7 +71,7 @@ export function limitedTo(
 
 /**
  * The same for every socket on SEV-SNP. A KMS cannot tell there whether a boot or an application has ordered evidence, and so
- * demands no proof (spec/key-release.md section 5.4). This agent therefore makes only evidence that gets nothing from a KMS,
+ * requires no proof (spec/key-release.md section 5.4). This agent therefore makes only evidence that gets nothing from a KMS,
  * or that would have a proof on another platform.
  */
 export function limitedOnSevSnp({ evidence, quoter, tlsKeys }: EvidenceMakers, proofKey: Uint8Array): EvidenceMakers {

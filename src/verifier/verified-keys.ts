@@ -89,7 +89,7 @@ export class VerifiedKeys {
     const kept = new KeptConnection();
     try {
       const { tlsKey, claims } = await this.#verify(evidenceOver(kept, socket));
-      if (tlsKey === null) throw new TypeError('a verdict that demands the connection has a key');
+      if (tlsKey === null) throw new TypeError('a verdict that requires the connection has a key');
       const now = Date.now();
       for (const [key, endsAt] of this.#ends) if (endsAt <= now) this.#ends.delete(key);
       this.#ends.set(tlsKey.spki, Math.min(Date.parse(String(claims['validUntil'])), now + LONGEST_VERDICT_MS));

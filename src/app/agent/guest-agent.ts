@@ -103,7 +103,7 @@ export function createGuestAgentApp(config: AgentConfig, overrides: AgentOverrid
     await Promise.all(closing.splice(0).map((end) => end()));
   }
 
-  /** Only a new start mends such a socket, so the agent ends and leaves that to its supervisor. */
+  /** Only a restart fixes such a socket, so the agent ends and leaves that to its supervisor. */
   function endWhenLost(): void {
     for (const [name, { lost }] of open())
       void lost?.then((cause) =>

@@ -57,7 +57,7 @@ async function askAboutApp(plan: Plan, app: Rows, options: ChainOptions): Promis
     return [values.length === 0 ? [ZERO_HASH] : values];
   };
   if (osImage === undefined && composeHash !== undefined)
-    plan.note('warning', 'decision', 'the OS image is not checked: give --os-image');
+    plan.note('warning', 'decision', 'the OS image is not checked: pass --os-image');
   const images = await choices(osImage, 'osImage', APP.allowAnyOsImage);
   const devices = await choices(device, 'device', APP.allowAnyDevice);
   const isListing = (osImage ?? device ?? options.anyDevice ?? options.newApp) === undefined;

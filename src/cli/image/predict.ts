@@ -74,7 +74,7 @@ export function predictApplication(
     ...epochOf(compose, release, stated, options),
   };
   if (compose.keyProviderId.length > 0 && hex(compose.keyProviderId) !== hex(launch.keyProviderId))
-    throw usage('--key-provider-id is not the key_provider_id that the compose file demands');
+    throw usage('--key-provider-id is not the key_provider_id that the compose file requires');
   const isUnpinnedTdx = launches.tdx !== null && !launch.isEpochPinned;
   return {
     values: applicationValues(launches, launch, bootVariants(release, launch, stated)),

@@ -42,7 +42,7 @@ export function checkProduction(
   if (refused.length > 0) {
     const list = [...new Set(found.map(waiverOf))].slice(0, MAX_SHOWN).map((entry) => JSON.stringify(entry));
     lines.push(
-      `Mend each place, as "Unmeasured code" in docs/reference/application-settings.md says. To accept unmeasured code instead, list each finding at the top of ${SETTINGS}:`,
+      `Fix each place, as "Unmeasured code" in docs/reference/application-settings.md says. To accept unmeasured code instead, list each finding at the top of ${SETTINGS}:`,
       `  insecure_unmeasured = [${list.join(', ')}]`,
     );
   }

@@ -122,7 +122,7 @@ export function returnToLeak(keyring: Keyring, epoch: number, served: ServedEpoc
   const safe = keyring.firstSafeEpoch(served.highestRootEpoch);
   if (epoch >= safe) return [];
   return [
-    `root epoch ${epoch} has leaked, and the thief has every key under it: make root epoch ${safe} current again`,
+    `root epoch ${epoch} has leaked, and the attacker has every key under it: make root epoch ${safe} current again`,
   ];
 }
 

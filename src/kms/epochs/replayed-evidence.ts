@@ -1,4 +1,4 @@
-// Whoever has compromised keys can compute or read the attested TLS keys of every machine that had them, and the
+// Anyone who has compromised keys can compute or read the attested TLS keys of every machine that had them, and the
 // evidence for those TLS keys never expires. These rules keep later keys from such a caller (spec/key-release.md
 // section 7.4).
 import { AppraisalError, sessionNotBound } from '../../lib/errors/appraisal-error.js';

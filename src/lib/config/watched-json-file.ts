@@ -72,7 +72,7 @@ export interface WatchedFileOptions {
 
 /**
  * A JSON file that an operator edits while the service runs, checked for changes before every decision. New content is
- * in force at once, and a part that cannot be read allows nothing. Only a file that is gone or is no JSON gets `WRITE_MS`
+ * active at once, and a part that cannot be read allows nothing. Only a file that is gone or is no JSON gets `WRITE_MS`
  * to be completed, counted from when its earlier content was last seen. So its owner calls `check` every `LOOK_MS`.
  */
 export class WatchedJsonFile<T extends Parts> {
@@ -108,7 +108,7 @@ export class WatchedJsonFile<T extends Parts> {
     this.#told = format.nothing;
   }
 
-  /** The parts in force. `problem` says why one is null. */
+  /** The active parts. `problem` says why one is null. */
   read(): T {
     this.check();
     return this.#present;
@@ -156,7 +156,7 @@ export class WatchedJsonFile<T extends Parts> {
 
   /** Reads the file now. Tells what has changed since the last call, also what a decision has noticed in between. */
   news(): FileNews {
-    // Whoever asks has finished writing.
+    // The caller has finished writing.
     this.#seenAt = -Infinity;
     this.check();
     const changes = changesInWords(this.#format, this.#told, this.#last).map((line) => `${this.#format.name}: ${line}`);

@@ -158,7 +158,7 @@ it('accepts only the listed places, however many there are, and refuses an entry
   const places = names.map((name) => `services.${name}.image`);
   list('services', 'services.s59', ...places.slice(0, -1));
   await expect(p.init(production)).rejects.toThrow(
-    /written\n {2}services.s59.image: [^\n]*\n.*lists services, services.s59, which.*\nTo get an image's.*\nMend/,
+    /written\n {2}services.s59.image: [^\n]*\n.*lists services, services.s59, which.*\nTo get an image's.*\nFix/,
   );
   list('services.web.image', ...places);
   await expect(p.init(production)).rejects.toEqual(refusedWith('REFUSED', 'lists services.web.image, which'));

@@ -98,7 +98,7 @@ export function makeManifest(
   const { allowed_envs: extraNames = [], unsafe_allow_disk_migration: migrates, ...set } = settings;
   const decided = { ...set, ...keyMembers(keys), ...(salt === undefined ? {} : { salt }) };
   const edits = previous === null ? [] : editedMembers(previous, keys).filter(([key]) => !(key in decided));
-  // Whoever may seal one of these chooses the machine's code, so only a setting allows them.
+  // Anyone who may seal one of these chooses the machine's code, so only a setting allows them.
   const variables = compose.variables.filter((name) => !CHOOSES_START.test(name));
   const named = new Set([...variables, ...extraNames]);
   const keptNames = previous === null ? [] : editedNames(previous).filter((name) => !named.has(name));

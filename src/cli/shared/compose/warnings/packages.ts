@@ -31,7 +31,7 @@ interface Rule {
   /** Null for a manager that needs no verb. */
   readonly verbs: RegExp | null;
   readonly condition: Condition;
-  /** `lock`: it installs a project, whose lock file has hashes and can be demanded. `maybe`: it follows such a file unasked. */
+  /** `lock`: it installs a project, whose lock file has hashes and can be required. `maybe`: it follows such a file unasked. */
   readonly kind: 'name' | 'lock' | 'maybe';
 }
 

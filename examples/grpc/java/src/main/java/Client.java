@@ -41,7 +41,7 @@ void main(String[] args) throws Exception {
   remote.shutdownNow();
 }
 
-/** Java ignores the path length of a trust anchor, so this demands that the CA itself has signed the server's certificate. */
+/** Java ignores the path length of a trust anchor, so this requires that the CA itself has signed the server's certificate. */
 TrustManager onlyTheKms(String serverCa) throws Exception {
   var anchors = CertificateUtils.getX509Certificates(stream(serverCa));
   var manager = AdvancedTlsX509TrustManager.newBuilder()
