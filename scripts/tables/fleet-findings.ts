@@ -230,7 +230,7 @@ const PARTS: Readonly<Record<string, readonly Row[]>> = {
         'ALLOW_VERSIONS',
         'REVOKE_VERSIONS',
       ],
-      text: 'Under a contract, [this change waits](docs/guides/on-chain-policy.md#with-a-fleet). Its `who` is `you`, `signers` or `chain`, and `until` is the time, if that is known. Under a third-party policy service, make the change yourself. `status` also gives the last two codes for a request of `allow` or `revoke` that the policy lacks.',
+      text: 'Under a contract, [this change waits](docs/guides/on-chain-policy.md#with-a-fleet). Its `who` is `you`, `signers` or `chain`, and `until` is the time, if that is known. Under a third-party policy service, make the change yourself. `status` also gives the last two codes for a request of `allow` or `revoke` that the policy lacks, with the command that finishes it.',
     },
     {
       codes: ['VERSION_REVOKED'],

@@ -2,6 +2,7 @@
 import { kmsUrlsOf } from '../shared/fleet-file/cloud-file.js';
 import { recordsOf } from '../shared/fleet-folder/records.js';
 import { newestServed, trustedRoots } from '../shared/fleet-folder/roots.js';
+import { abandonedRequests } from './apps/requests.js';
 import { continueRevocations } from './apps/revoke.js';
 import { about, type Code, finding, PersonMustAct, REPEAT } from './finding.js';
 import { readMachines } from './folder/machines.js';
@@ -51,6 +52,7 @@ export async function apply(run: Run): Promise<readonly string[]> {
   });
   await continueRequest();
   if (revocation !== null) throw new PersonMustAct(revocation);
+  for (const found of abandonedRequests(run, newestServed(fleet))) warn(run, { ...found, text: `${found.text}.` });
   const urls = fleet.gcp === null ? picture.replicas.map(({ url }) => url) : kmsUrlsOf(fleet);
   return [
     `The fleet matches ${fleet.path}. Applications reach it at ${urls.join(', ')}.`,

@@ -11,12 +11,14 @@ import { apply } from './apply.js';
 import { allow } from './apps/allow.js';
 import { recordStatedIds } from './apps/requests.js';
 import { revoke } from './apps/revoke.js';
+import { readVersionName } from './apps/version-name.js';
 import { writeEnclaveSettings } from './apps/versions.js';
 import { pinProviders, withProjectNumber } from './complete-file.js';
 import { backUp } from './backup/backup.js';
 import { about, type Finding, finding, linesOf, PersonMustAct, POLICY, REPEAT, Stopped } from './finding.js';
 import { type FleetFile, readFleetFile } from '../shared/fleet-file/fleet-file.js';
 import { readApps } from './folder/apps.js';
+import { readChanges } from './folder/changes.js';
 import { readMachines } from './folder/machines.js';
 import { rewriteFleetFile } from '../shared/fleet-folder/named-files.js';
 import { lockFile } from '../shared/fleet-folder/paths.js';
@@ -76,7 +78,7 @@ export async function allowFleet(
   names: readonly string[],
 ): Promise<CommandResult> {
   demandTakenOver(options.file);
-  return runLocked(options, say, (run) => allow(run, names));
+  return runLocked(options, say, (run) => allow(run, names), names);
 }
 
 export async function revokeFleet(
@@ -161,10 +163,17 @@ function runOf({ file, without: given, again = [], ...newKeys }: FleetOptions, s
 /**
  * Runs a procedure that changes the fleet, while no other command in this folder can. A step that a person must take
  * becomes a result with exit status 4, and not an error.
+ * @param allowed the applications that the procedure allows
  */
-async function runLocked(options: FleetOptions, say: Run['say'], procedure: Procedure): Promise<CommandResult> {
+async function runLocked(
+  options: FleetOptions,
+  say: Run['say'],
+  procedure: Procedure,
+  allowed: readonly string[] = [],
+): Promise<CommandResult> {
   const warnings: Finding[] = [];
   const given = runOf(options, say);
+  checkAgain(given, allowed);
   const run = { ...given, fleet: await withProjectNumber(given.fleet), warnings };
   const lock = await lockFolder(run.fleet);
   const leftOut = run.without.map((name) => `${name} was left out. It was neither checked nor changed.`);
@@ -183,6 +192,18 @@ async function runLocked(options: FleetOptions, say: Run['say'], procedure: Proc
     throw error;
   } finally {
     lock.release();
+  }
+}
+
+/** @throws CommandError USAGE for a value of --again that can have no effect */
+function checkAgain({ fleet, again = [], againVersions = [] }: Run, allowed: readonly string[]): void {
+  for (const number of again)
+    if (!readChanges(fleet).some((change) => change.number === number))
+      throw new CommandError('USAGE', `--again ${number} names no change of this folder`);
+  for (const text of againVersions) {
+    const { name } = readVersionName(text);
+    if (!allowed.includes(name))
+      throw new CommandError('USAGE', `--again ${text} is only for \`dstack fleet allow ${name}\``);
   }
 }
 

@@ -19,6 +19,8 @@ export interface Run {
   readonly again?: readonly number[];
   /** The names of revoked versions that the operator asks for again. */
   readonly againVersions?: readonly string[];
+  /** The names of the versions that this command asks for. Only `allow` has any. */
+  readonly askedVersions?: ReadonlySet<string>;
   /** What the operator has said about the disks and secrets of applications that get new keys. */
   readonly newKeys?: NewKeysOptions;
   /** Announces a step before it is taken. */

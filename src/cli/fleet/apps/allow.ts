@@ -1,4 +1,4 @@
-// `dstack fleet allow`. It is the only command that asks for a version.
+// `dstack fleet allow`. It is the only command that asks for a version, and no other finishes a request that it has left.
 import { CommandError } from '../../../lib/errors/command-error.js';
 import { pastOfApp, type PolicyPast, readPast } from '../../policy/past.js';
 import type { AppEntry } from '../../shared/fleet-file/entries.js';
@@ -12,13 +12,14 @@ import { AFTER_LEAK, isReplacingRoot } from '../leak/open-leak.js';
 import { recordsOf } from '../../shared/fleet-folder/records.js';
 import { converge } from '../planner/converge.js';
 import { RULES } from '../planner/rules.js';
+import { isOnChain } from '../policy/by-hand.js';
 import { readPolicy } from '../policy/change-policy.js';
 import { type PolicyView, versionsOf } from '../policy/policy.js';
 import { unknownVersions } from '../policy/unknown-entries.js';
 import { refused, type Run, warn } from '../run.js';
 import { demandBootUnderNewRoot } from './next-versions.js';
-import { allowancesDue, creationsDue, lastChangeNumber } from './requests.js';
-import { versionName } from './version-name.js';
+import { abandonedRequests, creationsDue, lastChangeNumber, proposedIn, requestedVersions } from './requests.js';
+import { hashesStarting, readVersionName, versionName } from './version-name.js';
 import { type Pinned, presentVersion, rootToPin, writeEnclaveSettings } from './versions.js';
 
 export async function allow(run: Run, names: readonly string[]): Promise<readonly string[]> {
@@ -38,14 +39,17 @@ export async function allow(run: Run, names: readonly string[]): Promise<readonl
   if (creationsDue(fleet).length > 0) await converge(run, RULES.createApps);
   await writeEnclaveSettings(run);
   const asked = await requestAll(run, entries, pinned);
-  const labels = asked.map(([{ name }, version]) => versionName(name, version)).join(', ');
+  const askedVersions = new Set(asked.map(([{ name }, version]) => versionName(name, version)));
+  const labels = [...askedVersions].join(', ');
   const current = (await readPolicy(run))?.roots?.current ?? newestServed(fleet);
   if (pinned.epoch > current) {
     const command = `${isInLeak ? AFTER_LEAK : 'dstack fleet rotate'} --activate`;
-    const text = `Waiting for you: the activation of root epoch ${pinned.epoch} allows ${labels}, which pins that root. Run \`${command}\`.`;
+    const text = isOnChain(fleet)
+      ? `Waiting for you: the activation of root epoch ${pinned.epoch} allows ${labels}, which pins that root. Run \`${command}\`.`
+      : `Waiting for you: ${labels} pins root epoch ${pinned.epoch}, which is not active yet. Run \`${command}\`, and repeat this command.`;
     throw new PersonMustAct(finding('NEXT_COMMAND', '', text, command));
   }
-  await converge(run, RULES.allow);
+  await converge({ ...run, askedVersions }, RULES.allow);
   return [`Allowed ${labels}.`, ...asked.flatMap(([entry, version]) => deploymentLines(run, entry, version))];
 }
 
@@ -63,7 +67,10 @@ function entryNamed({ fleet }: Run, name: string): AppEntry {
 async function requestAll(run: Run, entries: readonly AppEntry[], pinned: Pinned): Promise<[AppEntry, Version][]> {
   const { fleet } = run;
   const [apps, after] = [new Map(readApps(fleet)), lastChangeNumber(fleet)];
-  const due = new Set(allowancesDue(run, pinned.epoch).map((edit) => versionName(edit.name, edit)));
+  const requested = requestedVersions(run, pinned.epoch);
+  const due = new Set(requested.map((edit) => versionName(edit.name, edit)));
+  const proposed = new Set(requested.filter(proposedIn(fleet)).map((edit) => versionName(edit.name, edit)));
+  const abandoned = due.difference(proposed);
   const view = await readPolicy(run, true);
   let past: Promise<PolicyPast | null> | undefined;
   const pastOf = (): Promise<PolicyPast | null> => (past ??= readPast(fleet.policy));
@@ -75,12 +82,19 @@ async function requestAll(run: Run, entries: readonly AppEntry[], pinned: Pinned
       if (app === undefined) throw refused(`the contract of ${name} is not final yet. Repeat this command when it is`);
       const present = await presentVersion(run, entry, app, pinned, apps);
       assertNotBeingRevoked(entry, app, present);
+      const label = versionName(name, present);
+      if (!isAskedAgain(run, entry, app, present, view) && !proposed.has(label))
+        if (await wasRevoked(run, app, present, view, pastOf))
+          throw stoppedAt(
+            'VERSION_REVOKED',
+            name,
+            `${entry.file} is ${label}, which was revoked. Change that file. If you want this version back, repeat this command with --again ${label}`,
+          );
       // A repeated command must not propose again what the signers have just cancelled.
-      const isDue = due.has(versionName(name, present));
-      if (!isDue && (await wasRevoked(run, app, present, view, pastOf))) demandAskedAgain(run, entry, present);
+      const isDue = due.has(label);
       if (!isDue && entry.kind !== 'enclave') await demandBootUnderNewRoot(run, entry, app, present);
       const version: Version = isDue ? present : { ...present, request: { to: 'allow', after } };
-      const changed = withVersion(app, version);
+      const changed = withVersion(withoutRequests(name, app, abandoned, view), version);
       apps.set(name, changed);
       for (const found of unknownVersions(run, name, changed, view)) if (found.code !== 'NOTE') warn(run, found);
       asked.push([entry, version]);
@@ -89,6 +103,17 @@ async function requestAll(run: Run, entries: readonly AppEntry[], pinned: Pinned
     if (asked.length > 0) await saveApps(fleet, apps);
   }
   return asked;
+}
+
+/** A request ends with the next one for its application, since the files are no longer that version. */
+function withoutRequests(name: string, app: App, ended: ReadonlySet<string>, view: PolicyView | null): App {
+  const { listed } = versionsOf(view, app.id);
+  const versions = app.versions.map((one) => {
+    if (!ended.has(versionName(name, one))) return one;
+    // A command can end between its edit and the record of that edit.
+    return { ...one, request: null, ...(listed.includes(one.composeHash) && { wasAllowed: true, isRevoked: false }) };
+  });
+  return { ...app, versions };
 }
 
 function withVersion(app: App, version: Version): App {
@@ -123,14 +148,23 @@ async function wasRevoked(
   return wasAllowed || pastOfApp(await pastOf(), id).versions.has(composeHash);
 }
 
-function demandAskedAgain({ againVersions = [] }: Run, { name, file }: AppEntry, version: Version): void {
-  const label = versionName(name, version);
-  if (againVersions.includes(label)) return;
-  throw stoppedAt(
-    'VERSION_REVOKED',
-    name,
-    `${file} is ${label}, which was revoked. Change that file. If you want this version back, repeat this command with --again ${label}`,
-  );
+/** @throws CommandError REFUSED if --again names another version of this application, or could mean one */
+function isAskedAgain(
+  run: Run,
+  { name, file }: AppEntry,
+  app: App,
+  version: Version,
+  view: PolicyView | null,
+): boolean {
+  const { composeHash } = version;
+  const given = (run.againVersions ?? []).map(readVersionName).filter((one) => one.name === name);
+  for (const { start } of given) {
+    if (start === null || !composeHash.startsWith(start))
+      throw refused(`${file} is ${versionName(name, version)}, and --again names another version. Correct one of them`);
+    if (hashesStarting(start, app, view).some((hash) => hash !== composeHash))
+      throw refused(`${name}@${start} means several versions. Give --again ${name}@${composeHash}`);
+  }
+  return given.length > 0;
 }
 
 /** Says how a version that is allowed gets to run. */
@@ -145,11 +179,12 @@ export function deploymentLines({ fleet }: Run, { name, kind, file }: AppEntry, 
   ];
 }
 
-/** The same for the newest version of each application, if that is allowed and pins the root of this epoch. */
+/** The same for the newest version of each application, if that pins the root of this epoch, or else how to allow it. */
 export function deploymentsUnder(run: Run, epoch: number): string[] {
   const apps = readApps(run.fleet);
-  return run.fleet.apps.flatMap((entry) => {
+  const deployments = run.fleet.apps.flatMap((entry) => {
     const version = apps.get(entry.name)?.versions.at(-1);
     return version?.wasAllowed && version.rootEpoch === epoch ? deploymentLines(run, entry, version) : [];
   });
+  return [...deployments, ...abandonedRequests(run, epoch).map(({ text }) => `Note: ${text}.`)];
 }

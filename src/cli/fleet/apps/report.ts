@@ -5,7 +5,7 @@ import { readApps } from '../folder/apps.js';
 import { type PolicyView, versionsOf } from '../policy/policy.js';
 import type { Run } from '../run.js';
 import type { Picture } from '../state/picture.js';
-import { allowancesDue, creationsDue, revocationsDue } from './requests.js';
+import { abandonedRequests, allowancesDue, creationsDue, revocationsDue } from './requests.js';
 import { versionName } from './version-name.js';
 import { inWords } from '../policy/change.js';
 
@@ -44,6 +44,7 @@ export function* appFindings(run: Run, view: PolicyView | null, firstSafeEpoch: 
   for (const code of ['REVOKE_VERSIONS', 'ALLOW_VERSIONS'] as const)
     if (asked[code].length > 0)
       yield finding(code, '', `the request to ${inWords(asked[code])} is not finished. Run \`${APPLY}\``, APPLY);
+  yield* abandonedRequests(run, current);
   const isOnChain = namesAppsOnChain(run.fleet);
   if (isOnChain)
     yield finding('NOTE', '', `The contracts of applications that ${run.fleet.path} does not name were not read.`);

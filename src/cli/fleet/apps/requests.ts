@@ -1,10 +1,15 @@
 // Turns the requests in apps.json into edits of the policy, and records those that the policy has.
 import type { FleetFile } from '../../shared/fleet-file/fleet-file.js';
 import { type Root, trustedRoots } from '../../shared/fleet-folder/roots.js';
+import { type Finding, finding } from '../finding.js';
 import { type App, newApp, readApps, saveApps, type Version } from '../folder/apps.js';
 import { readChanges } from '../folder/changes.js';
+import { isOnChain } from '../policy/by-hand.js';
 import { type Edit, type EditOf, hasDecision } from '../policy/change.js';
 import { refused, type Run } from '../run.js';
+import { versionName } from './version-name.js';
+
+type Allowance = EditOf<'allow-version'>;
 
 export const lastChangeNumber = (fleet: FleetFile): number => readChanges(fleet).at(-1)?.number ?? 0;
 
@@ -47,10 +52,10 @@ function uncancelled<One extends Edit & { readonly after: number }>(
 const pins = (roots: readonly Root[], { rootEpoch, root }: Version): boolean => roots[rootEpoch]?.k256_pubkey === root;
 
 /** The requested versions that pin the root of this epoch. No other one is ever proposed, since its root may have leaked. */
-export function allowancesDue(run: Run, epoch: number): EditOf<'allow-version'>[] {
+export function requestedVersions(run: Run, epoch: number): Allowance[] {
   const roots = trustedRoots(run.fleet);
   const edits = [...readApps(run.fleet)].flatMap(([name, { id: appId, versions }]) =>
-    versions.flatMap((version): EditOf<'allow-version'>[] => {
+    versions.flatMap((version): Allowance[] => {
       const { request, composeHash, rootEpoch, osImages, platforms, gcpProjects } = version;
       const facts = { composeHash, rootEpoch, osImages, platforms, gcpProjects };
       const isDue = request?.to === 'allow' && version.rootEpoch === epoch && pins(roots, version);
@@ -60,7 +65,45 @@ export function allowancesDue(run: Run, epoch: number): EditOf<'allow-version'>[
   return uncancelled(run, edits);
 }
 
-export function areStillAsked(fleet: FleetFile, edits: readonly EditOf<'allow-version'>[]): boolean {
+export const isAskedNow = ({ askedVersions }: Run, edit: Allowance): boolean =>
+  askedVersions?.has(versionName(edit.name, edit)) === true;
+
+/** Returns a test for the requests that have a change on the chain, which waits or has run. */
+export function proposedIn(fleet: FleetFile): (edit: Allowance) => boolean {
+  const changes = isOnChain(fleet) ? readChanges(fleet) : [];
+  return (edit) => {
+    const last = changes.findLast((change) => hasDecision(change.edits, edit));
+    if (last === undefined || last.fate === 'cancelled' || last.fate === 'withdrawn') return false;
+    return last.fate !== 'done' || last.number > edit.after;
+  };
+}
+
+/** A stored request alone allows nothing, since somebody may have revoked its version meanwhile. */
+export function allowancesDue(run: Run, epoch: number): Allowance[] {
+  const isProposed = proposedIn(run.fleet);
+  return requestedVersions(run, epoch).filter((edit) => isAskedNow(run, edit) || isProposed(edit));
+}
+
+/**
+ * On a chain, a later change would leave the applications without keys for a delay. `planVersion` refuses each of these
+ * versions that the contract has ever had. A store has no delay, so there `allow` follows the activation.
+ */
+export const allowancesWithActivation = (run: Run, epoch: number): Allowance[] =>
+  isOnChain(run.fleet) ? requestedVersions(run, epoch) : [];
+
+/** A finding for each request that only `allow` can finish. */
+export function abandonedRequests(run: Run, epoch: number): Finding[] {
+  const isProposed = proposedIn(run.fleet);
+  return requestedVersions(run, epoch)
+    .filter((edit) => !isProposed(edit))
+    .map((edit) => {
+      const [version, command] = [versionName(edit.name, edit), `dstack fleet allow ${edit.name}`];
+      const text = `the request to allow ${version} is not finished. Run \`${command}\`, or drop it with \`dstack fleet revoke ${version}\``;
+      return finding('ALLOW_VERSIONS', edit.name, text, command);
+    });
+}
+
+export function areStillAsked(fleet: FleetFile, edits: readonly Allowance[]): boolean {
   if (edits.length === 0) return true;
   const [apps, roots] = [readApps(fleet), trustedRoots(fleet)];
   return edits.every(({ name, composeHash }) => {

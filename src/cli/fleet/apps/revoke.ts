@@ -2,13 +2,13 @@
 import { CommandError } from '../../../lib/errors/command-error.js';
 import { LOSE_MUTUAL_TLS } from '../../delayed-effects.js';
 import { finding, PersonMustAct, REPEAT } from '../finding.js';
-import { type App, readApps, saveApps } from '../folder/apps.js';
+import { type App, newApp, readApps, saveApps } from '../folder/apps.js';
 import { isOnChain } from '../policy/by-hand.js';
-import { proposeChange, readPolicy } from '../policy/change-policy.js';
+import { findApp, proposeChange, readPolicy } from '../policy/change-policy.js';
 import { type PolicyView, versionsOf, type Wait } from '../policy/policy.js';
 import { refused, type Run } from '../run.js';
 import { lastChangeNumber, revocationsDue } from './requests.js';
-import { readVersionName, versionName } from './version-name.js';
+import { hashesStarting, readVersionName, versionName } from './version-name.js';
 
 /** Takes the next step of every requested revocation. Returns null once the policy has them all. */
 export async function continueRevocations(run: Run): Promise<Wait | null> {
@@ -21,13 +21,17 @@ export async function revoke(run: Run, targets: readonly string[]): Promise<read
   const { fleet } = run;
   const named = targets.map(readVersionName);
   const singly = new Set(named.flatMap(({ name, start }) => (start === null ? [] : [name])));
+  await recordUnknownApps(run, named);
   const view = singly.size === 0 ? null : await readPolicy(run, true);
   const [apps, after] = [new Map(readApps(fleet)), lastChangeNumber(fleet)];
   const dueByName = Map.groupBy(revocationsDue(run), (edit) => ('after' in edit ? edit.name : null));
   for (const { name, start } of named) {
     const app = apps.get(name);
     if (app === undefined)
-      throw new CommandError('USAGE', `${name} names no application of this fleet. \`dstack fleet status\` lists them`);
+      throw new CommandError(
+        'USAGE',
+        `${name} names no application of this folder or its policy. \`dstack fleet status\` lists them. If a colleague has allowed it, get their copy of the folder`,
+      );
     // A repeated command must not propose again what the signers have just cancelled.
     const isDue = (hash: string | null): boolean =>
       (dueByName.get(name) ?? []).some((edit) => ('composeHash' in edit ? edit.composeHash : null) === hash);
@@ -53,15 +57,17 @@ export async function revoke(run: Run, targets: readonly string[]): Promise<read
   return [`Revoked ${names}. Running instances keep the keys they have. ${LOSE_MUTUAL_TLS}`, ...others];
 }
 
-/**
- * Finds the hash among the versions of the policy and of the folder, since a colleague may have allowed it.
- * @throws CommandError REFUSED unless exactly one version has that start
- */
+/** A colleague may have allowed the first version since this copy of the folder was made. */
+async function recordUnknownApps(run: Run, named: readonly { readonly name: string }[]): Promise<void> {
+  for (const { name } of named) {
+    const id = readApps(run.fleet).has(name) ? null : await findApp(run, name);
+    if (id !== null) await saveApps(run.fleet, [[name, newApp(id)]]);
+  }
+}
+
+/** @throws CommandError REFUSED unless exactly one version has that start */
 function theOneVersion({ fleet }: Run, name: string, app: App, start: string, view: PolicyView | null): string {
-  const { listed, queued, removed } = versionsOf(view, app.id);
-  const own = [...app.versions, ...app.otherRevocations];
-  const known = new Set([...listed, ...queued, ...removed, ...own.map(({ composeHash }) => composeHash)]);
-  const matches = [...known].filter((hash) => hash.startsWith(start));
+  const matches = hashesStarting(start, app, view);
   const whole = matches.map((hash) => `  ${name}@${hash}`);
   if (isOnChain(fleet) && view?.isComplete === false) {
     if (start.length === 64) return start;

@@ -24,6 +24,7 @@ import {
 import { gcpImageHash, saveCloudConfig, saveCloudProject, updateCloudProject } from '../folder/cloud-project.js';
 import { readMachines } from '../folder/machines.js';
 import { imageFolderOf, projectText } from '../machines/gcp/files.js';
+import { isOnChain } from '../policy/by-hand.js';
 import { refused, type Run } from '../run.js';
 import { shortHash, versionName } from './version-name.js';
 
@@ -197,9 +198,12 @@ async function osImageFor(fleet: FleetFile): Promise<string> {
 }
 
 /** Says how the applications get versions for a root that awaits its activation. */
-export function allowAdvice({ apps }: FleetFile): string[] {
+export function allowAdvice(fleet: FleetFile): string[] {
+  const { apps } = fleet;
   if (apps.length === 0) return [];
   const rebuild = apps.some(({ kind }) => kind === 'enclave') ? 'Build each enclave again, and run' : 'Run';
-  const names = apps.map(({ name }) => name).join(' ');
-  return [`${rebuild} \`dstack fleet allow ${names}\`, so that the activation allows versions that pin the new root.`];
+  const step = `${rebuild} \`dstack fleet allow ${apps.map(({ name }) => name).join(' ')}\``;
+  return isOnChain(fleet)
+    ? [`${step}, so that the activation allows versions that pin the new root.`]
+    : [`${step} after the activation, to allow versions that pin the new root.`];
 }

@@ -18,12 +18,7 @@ import { siteOf } from '../../shared/project/site.js';
 import { shortHash } from '../apps/version-name.js';
 
 /** `after` is the number of the last change before the request, so that only a later cancellation ends it. */
-const requestSchema = z.object({
-  to: z.enum(['allow', 'revoke']),
-  after: z.int(),
-  /** The hash of the policy before an edit that was begun for this request. */
-  triedOn: hexText(32).optional(),
-});
+const requestSchema = z.object({ to: z.enum(['allow', 'revoke']), after: z.int() });
 
 const versionSchema = z.object({
   /** A version that dstack-node 0.8 has recorded has its files in apps/<name>/<number>. */

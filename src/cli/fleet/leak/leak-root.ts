@@ -5,7 +5,7 @@ import { ensureBackup } from '../backup/backup.js';
 import { askForEmptyDisk } from './leak-advice.js';
 import { checkHandovers, retireOldMachines } from './leak-logs.js';
 import { openLeak } from './open-leak.js';
-import { allowancesDue, removalsBeforeRoot } from '../apps/requests.js';
+import { allowancesWithActivation, removalsBeforeRoot } from '../apps/requests.js';
 import { readApps } from '../folder/apps.js';
 import { listsOf } from '../policy/chain-lists.js';
 import { DEPLOY_AGAIN } from '../finding.js';
@@ -145,7 +145,7 @@ async function replacement(run: Run, epoch: number, root: Root): Promise<Change>
       ...(await listsOf(run, epoch)),
       ...(versions.length === 0 ? [] : [{ kind: 'remove-leaked-versions', versions } as const]),
       ...removalsBeforeRoot(fleet, epoch),
-      ...allowancesDue(run, epoch),
+      ...allowancesWithActivation(run, epoch),
       { ...activation(epoch, root, null), knownApps },
     ],
   };

@@ -67,14 +67,14 @@ export async function errorFor(run: Run, picture: Picture, reason: Hold): Promis
       return forYou(
         'NO_BACKUP',
         '',
-        `Waiting for you: no version is allowed while the root has no second copy. Start the replicas, or add holders or a replica to ${fleet.path}. Then run \`${APPLY}\`.`,
+        `Waiting for you: no version is allowed while the root has no second copy. Start the replicas, or add holders or a replica to ${fleet.path}. Then run \`${APPLY}\`, and repeat this command.`,
         APPLY,
       );
     case 'set-up-open':
       return forYou(
         'NEXT_COMMAND',
         '',
-        `Waiting for you: the first version follows the set-up of every replica. Run \`${APPLY}\`.`,
+        `Waiting for you: the first version follows the set-up of every replica. Run \`${APPLY}\`, and repeat this command.`,
         APPLY,
       );
     case 'too-few-to-retire':

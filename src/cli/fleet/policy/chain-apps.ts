@@ -12,7 +12,7 @@ import { inParallel } from '../../chain/in-parallel.js';
 import { findOrCreateApp } from '../../chain/new-application.js';
 import type { Plan } from '../../chain/plan.js';
 import { removeEntries } from '../../chain/remove-entries.js';
-import { appRows, type Rows } from '../../chain/rows.js';
+import { appRows, kmsRows, type Rows } from '../../chain/rows.js';
 import type { FleetFile } from '../../shared/fleet-file/fleet-file.js';
 import { versionName } from '../apps/version-name.js';
 import { readApps } from '../folder/apps.js';
@@ -31,6 +31,12 @@ export async function findOrCreate(plan: Plan, rows: Rows, fleet: FleetFile, nam
   const owner = await ownerOf(plan, fleet);
   // Google may start a workload on any host, and a listed device would then cost it a delay.
   return findOrCreateApp(plan, rows, { newApp: name, anyDevice: true, ...(owner !== null && { owner }) });
+}
+
+/** An id counts once its block is final, since it may change until then. */
+export async function finalIdOf(plan: Plan, fleet: FleetFile, name: string): Promise<string | null> {
+  const id = await findOrCreate(plan.branch(), await kmsRows(plan), fleet, name);
+  return id !== undefined && (await plan.view.confirmed.hasCode(id)) ? id.slice(2) : null;
 }
 
 /** A call to another owner's contract would revert the whole change. */

@@ -7,12 +7,13 @@ import { nextOperation, vetoOf } from '../../chain/operations.js';
 import type { Plan, Step } from '../../chain/plan.js';
 import { kmsRows } from '../../chain/rows.js';
 import { CANCEL } from '../../chain/timelock.js';
+import { isAskedNow } from '../apps/requests.js';
 import { type Stopped, stoppedAt } from '../finding.js';
 import { type ChangeRecord, readChanges, removeChangeFiles, saveChanges } from '../folder/changes.js';
 import { refused, type Run } from '../run.js';
 import { type Due, dueOf } from './chain-calls.js';
 import { fatesOf, isOpen } from './chain-fates.js';
-import { findOrCreate } from './chain-apps.js';
+import { finalIdOf } from './chain-apps.js';
 import { ownerOf } from './chain-owner.js';
 import { headingOf, joined, offer, type Sendable, waitFor } from './chain-waits.js';
 import { activates, type Change, type Edit, hasDecision, inWords, isRevocation, removesVersions } from './change.js';
@@ -55,12 +56,11 @@ export async function proposeOnChain(run: Run, plan: Plan, change: Change): Prom
   return { wait, done, created: await idsOfCreated(proposing, done) };
 }
 
-/** An id counts once its block is final, since it may change until then. */
 async function idsOfCreated({ run, plan }: Proposing, done: readonly Edit[]): Promise<Map<string, string>> {
   const creations = done.filter((edit) => edit.kind === 'create-app');
   const ids = await inParallel(creations, async ({ name }): Promise<[string, string][]> => {
-    const id = await findOrCreate(plan.branch(), await kmsRows(plan), run.fleet, name);
-    return id !== undefined && (await plan.view.confirmed.hasCode(id)) ? [[name, id.slice(2)]] : [];
+    const id = await finalIdOf(plan, run.fleet, name);
+    return id === null ? [] : [[name, id]];
   });
   return new Map(ids.flat());
 }
@@ -105,7 +105,10 @@ async function changesFor(proposing: Proposing, due: Due): Promise<Open[]> {
   const isBound = due.edits.some(({ kind }) => ['activate-root', 'accept-ownership', 'raise-delay'].includes(kind));
   const mayGo = (edit: Edit): boolean =>
     open.length === 0 || (!isBound && (INDEPENDENT.has(edit.kind) || removesVersions(edit)));
-  const fresh = change.edits.filter((edit) => isFresh(edit) && mayGo(edit));
+  // Any other command only follows a version's change, and does not replace one that is withdrawn or taken back.
+  const isAsked = (edit: Edit): boolean =>
+    edit.kind !== 'allow-version' || isAskedNow(run, edit) || activates(due.edits);
+  const fresh = change.edits.filter((edit) => isFresh(edit) && mayGo(edit) && isAsked(edit));
   return [...open, ...(await newChanges(proposing, await dueOf(plan, run.fleet, fresh)))];
 }
 

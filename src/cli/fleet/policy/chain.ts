@@ -19,7 +19,7 @@ import { readChanges } from '../folder/changes.js';
 import { readMachines } from '../folder/machines.js';
 import { measurementsOf } from '../machines/machines.js';
 import { refused, type Run } from '../run.js';
-import { readApplications } from './chain-apps.js';
+import { finalIdOf, readApplications } from './chain-apps.js';
 import { askAboutOwner, doubtsAboutOwner, withOwnersEdits } from './chain-owner.js';
 import { allowedKmss } from './chain-calls.js';
 import { fatesOf, isOpen, proposalOf } from './chain-fates.js';
@@ -33,6 +33,8 @@ const [, MEASUREMENTS] = LISTS;
 export function chainPolicy(run: Run, config: ChainConfig): Policy {
   return {
     read: (whole) => withPlan(config, async (plan) => ((await hasLists(plan)) ? read(plan, run.fleet, whole) : null)),
+    findApp: (name) =>
+      withPlan(config, async (plan) => ((await hasLists(plan)) ? finalIdOf(plan, run.fleet, name) : null)),
     propose: (change) =>
       withPlan(config, async (plan) => {
         if (!(await hasLists(plan))) return withOwnRules(change);

@@ -24,6 +24,10 @@ export async function readPolicy(run: Run, whole = false): Promise<PolicyView | 
   return (await policyFor(run)?.read(whole)) ?? null;
 }
 
+export async function findApp(run: Run, name: string): Promise<string | null> {
+  return (await policyFor(run)?.findApp(name)) ?? null;
+}
+
 /** Takes the next step towards a change, and records the edits that the policy has. Returns null once it has all. */
 export async function proposeChange(run: Run, change: Change): Promise<Wait | null> {
   const { fleet } = run;

@@ -22,6 +22,8 @@ export interface Policy {
    * @param whole true to search a contract's events. Otherwise its view has only the KMSs that the folder knows.
    */
   read(whole: boolean): Promise<PolicyView | null>;
+  /** The id of the application that a fleet command has created under this name; null if the policy has none. */
+  findApp(name: string): Promise<string | null>;
   /** Takes the next step towards this change. A repeated call proposes nothing twice. */
   propose(change: Change): Promise<Progress>;
 }

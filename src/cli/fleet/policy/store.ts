@@ -19,7 +19,6 @@ import { assertNoSharedEnclaveImage } from '../../policy/enclave-images.js';
 import { type FleetFile, hasDatabase } from '../../shared/fleet-file/fleet-file.js';
 import { policyOptions } from '../../shared/fleet-file/policy-places.js';
 import { namesPlatforms } from '../../shared/project/platforms.js';
-import { recordTries } from '../apps/tried-requests.js';
 import type { Run } from '../run.js';
 import { demandPolicyInForce } from '../state/demand.js';
 import { finding } from '../finding.js';
@@ -31,7 +30,16 @@ import { replicasBehind } from './replicas-behind.js';
 import { allowVersion, idOfName, removeVersions } from './store-apps.js';
 
 export function storePolicy(run: Run, place: string): Policy {
-  return { read: () => read(place), propose: (change) => propose(run, place, change) };
+  return {
+    read: () => read(place),
+    findApp: (name) => findApp(run.fleet, place, name),
+    propose: (change) => propose(run, place, change),
+  };
+}
+
+async function findApp(fleet: FleetFile, place: string, name: string): Promise<string | null> {
+  const id = idOfName(fleet, name);
+  return (await loadPolicy(place)).apps(id).length > 0 ? id : null;
 }
 
 async function read(place: string): Promise<PolicyView> {
@@ -88,7 +96,6 @@ async function save(run: Run, place: string, edits: readonly Edit[], isRevoking:
   if (trial.text === before) return;
   const { warning = null } = isRevoking ? {} : await demandPolicyInForce(run);
   if (warning !== null) say(warning);
-  if (edits.some(({ kind }) => kind === 'allow-version')) await recordTries(run, await loadPolicy(place), edits);
   say(`Changing the policy: ${withValues(edits)}.`);
   await editPolicy(place, (policy) => void makeAll(fleet, policy, edits));
   for (const note of notes) say(note);

@@ -3,7 +3,7 @@ import { Admin } from '../../../../gen/dstack/kms/v1/admin_pb.js';
 import { type FleetFile, hasDatabase } from '../../shared/fleet-file/fleet-file.js';
 import { type Root, trustedRoots } from '../../shared/fleet-folder/roots.js';
 import { demandNextVersions } from '../apps/next-versions.js';
-import { allowancesDue } from '../apps/requests.js';
+import { allowancesWithActivation } from '../apps/requests.js';
 import { ensureBackup } from '../backup/backup.js';
 import { linesOf, PersonMustAct, stoppedAt } from '../finding.js';
 import { readMachines } from '../folder/machines.js';
@@ -144,7 +144,7 @@ export async function activateRoot(
   // The operator may acknowledge other KMSs with --without.
   const machines = [...readMachines(run.fleet), ...replicas, ...readMachines(run.fleet, 'retired')];
   const edits = [
-    ...allowancesDue(run, epoch),
+    ...allowancesWithActivation(run, epoch),
     activation(epoch, root, [...machines.flatMap(measurementsOf), ...(run.acknowledged ?? [])]),
   ];
   await changePolicy(run, { code: 'ACTIVATE_ROOT', subject: String(epoch), edits }, () =>

@@ -30,8 +30,9 @@ it('raises no delay while an earlier operation could still run without it', asyn
   expect(await workloads.run('allow web', 1)).toContain(
     'the delay is not raised, since these operations could still run',
   );
-  expect(files()).toEqual([]);
   await execute();
+  expect(await workloads.run('apply')).toContain('allow web#1 is not finished. Run `dstack fleet allow web`');
+  expect(files()).toEqual([]);
 });
 
 it('raises the delay with the first version, and confines its application to its platform', async () => {

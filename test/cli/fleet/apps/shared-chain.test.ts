@@ -87,6 +87,13 @@ it('tells the copy that has missed the revocation, and the signers', async () =>
   expect(stdout).toMatch(/warning .*That compose hash was REVOKED in block \d+/);
 });
 
+it("revokes in a copy from before the application's first version", async () => {
+  rmSync(join(colleague.directory, 'apps.json'));
+  await colleague.operator.run('revoke shop', 2);
+  const name = mine.named('web#1');
+  expect(await colleague.operator.run(`revoke ${name}`, 4)).toContain(`revoke ${name}.`);
+});
+
 it('stops an old copy before it describes a machine, even while the newer KMS only waits', async () => {
   practice.addReplicas('c');
   expect(await operator.run('apply', 4)).toContain('Change 6: allow the KMS c.');

@@ -1,5 +1,5 @@
 // Two git copies of a fleet's folder under one policy file, in order. The oracle is the key that a booting guest gets.
-import { existsSync, globSync, readFileSync, renameSync, rmSync, writeFileSync } from 'node:fs';
+import { cpSync, existsSync, globSync, readFileSync, renameSync, rmSync, writeFileSync } from 'node:fs';
 import { join } from 'node:path';
 import { generateX25519Identity, identityToRecipient } from 'age-encryption';
 import { afterAll, beforeEach, expect, it, vi } from 'vitest';
@@ -25,6 +25,16 @@ afterAll(async () => {
 
 const at = (...names: string[]): string => join(practice.directory, ...names);
 const measurements = (): unknown[] => readMachines(practice).map(({ measurement }) => measurement);
+
+/** Leaves the request in the folder and the policy as it was, whether or not the kill comes before the edit. */
+async function interruptAllow(): Promise<void> {
+  await operator.start('allow web', (line) => line.startsWith('Changing the policy'));
+  const { apps } = JSON.parse(readFileSync(at('apps.json'), 'utf8'));
+  const version = Object.assign(apps.web.versions.at(-1), { request: { to: 'allow', after: 0 }, wasAllowed: false });
+  writeFileSync(at('apps.json'), JSON.stringify({ version: 1, apps }));
+  const isListed = operator.policy.apps[apps.web.id].composeHashes.includes(version.composeHash);
+  if (isListed) await operator.editPolicy(`revoke --app-id ${apps.web.id} --compose-hash ${version.composeHash}`);
+}
 
 /** Returns the key that is withdrawn. */
 async function replaceHolder(): Promise<string> {
@@ -103,18 +113,34 @@ it('fails the status for a revoked version that is back, and for an OS image of 
 
 it('finishes no interrupted request for a version that was revoked since', async () => {
   mine.release('web', 4);
-  await operator.start('allow web', (line) => line.startsWith('Changing the policy'));
+  await interruptAllow();
   const { appId, composeHash } = mine.identityOf('web#3');
-  // The kill may have come before the edit.
   for (const verb of ['allow', 'revoke'])
     await operator.editPolicy(`${verb} --app-id ${appId} --compose-hash ${composeHash}`);
-  await operator.start('apply');
   await mine.run('apply');
   await mine.expectRefusal('web#3', 'a');
-  expect(await mine.run('allow web', 1)).toContain('web#3, which was revoked');
-  await mine.run('allow web --again web#3');
+  expect(await mine.run('status', 1)).toContain('allow web#3 is not finished. Run `dstack fleet allow web`');
+  await mine.run('allow web');
   await mine.expectKey('web#3', 'a');
   await mine.run('revoke web#3');
+});
+
+it('finishes no interrupted request for a version that a copy has revoked, which was not pulled', async () => {
+  mine.release('web', 5);
+  await interruptAllow();
+  cpSync(at('apps.json'), join(colleague.directory, 'apps.json'));
+  await colleague.workloads.run(mine.named('revoke web#4'));
+  mine.add('shop');
+  for (const command of ['apply', 'allow shop']) await mine.run(command);
+  await mine.expectKey('shop#1', 'a');
+  await mine.expectRefusal('web#4', 'a');
+  await mine.run('revoke web#4');
+  await mine.run('status');
+});
+
+it("revokes in a copy from before the application's first version", async () => {
+  expect(await colleague.operator.run('revoke shop')).toContain('Revoked shop.');
+  await mine.expectRefusal('shop#1', 'a');
 });
 
 it('stops an old copy before it describes a machine', async () => {

@@ -49,8 +49,9 @@ it('removes the earlier versions with the activation, whether the fleet file nam
   expect(await workloads.key('web#2', 'a'), 'it gets no leaked key').toMatch(/compose hash/i);
 
   expect(await workloads.run('rotate --leaked --activate', 4)).toMatch(
-    /Deploy web#2.*not barred for good yet.*--revoke/s,
+    /dstack fleet allow web.*not barred for good yet.*--revoke/s,
   );
+  expect(await workloads.run('allow web')).toContain('Deploy web#2');
   expect(operator.policy).not.toHaveProperty('leakedRootEpoch');
   for (const replica of ['c', 'd']) {
     for (const version of ['web#2', LATER]) expect(stolen).not.toContain(await workloads.expectKey(version, replica));

@@ -21,7 +21,7 @@ const state = (): unknown[] => [
   globSync('apps/**', { cwd: practice.directory }).toSorted(),
 ];
 
-it('allows no version before the first root has two copies, and `apply` then continues the request', async () => {
+it('allows no version before the first root has two copies, and `apply` then names the command to repeat', async () => {
   practice.addReplicas('a', 'b');
   workloads.add('web');
   expect(await workloads.run('allow web', 1)).toContain('no safe root to pin yet');
@@ -32,7 +32,9 @@ it('allows no version before the first root has two copies, and `apply` then con
   expect(await workloads.run('allow web', 4)).toContain('no second copy');
   expect(operator.policy.apps).toBeUndefined();
   await practice.deploy('b');
-  await workloads.run('apply');
+  expect(await workloads.run('apply')).toContain('allow web#1 is not finished. Run `dstack fleet allow web`');
+  expect(operator.policy.apps).toBeUndefined();
+  await workloads.run('allow web');
   firstKey = await workloads.expectKey('web#1', 'a');
   expect(operator.policy.apps[workloads.identityOf('web#1').appId]).toMatchObject({ platforms: ['tdx'] });
 });
@@ -75,17 +77,22 @@ it('revokes all versions, also one that was allowed by hand, and brings back onl
   for (const version of ['web#2', byHand]) expect(await workloads.key(version, 'a')).toMatch(/compose hash/i);
   workloads.release('web', 1);
   expect(await workloads.run('allow web', 1)).toMatch(/which was revoked.*--again web#1/);
-  expect(await workloads.run('allow web --again web#1')).toContain('Allowed web#1.');
+  expect(await workloads.run('allow web --again web#2', 1)).toContain('is web#1, and --again names another version');
+  expect(await workloads.run('apply --again web#1', 2)).toContain('is only for `dstack fleet allow web`');
+  expect(await workloads.run('allow web --again 7', 2)).toContain('names no change');
+  const start = workloads.identityOf('web#1').composeHash.slice(0, 8);
+  expect(await workloads.run(`allow web --again web@${start}`)).toContain('Allowed web#1.');
   expect(await workloads.expectKey('web#1', 'a')).toBe(firstKey);
   expect(await workloads.key('web#2', 'a')).toMatch(/compose hash/i);
 });
 
-it('allows a version that pins a pending root with the activation of that root', async () => {
+it('allows a version that pins a pending root after the activation of that root', async () => {
   expect(await workloads.run('rotate', 4)).toContain('dstack fleet allow web');
   expect(await workloads.run('allow web', 1)).toMatch(/web@\w+ pins root epoch 1, and cannot open its old disk/);
-  expect(await workloads.run('allow web --fresh-disk', 4)).toContain('the activation of root epoch 1 allows web#3');
+  expect(await workloads.run('allow web --fresh-disk', 4)).toContain('web#3 pins root epoch 1, which is not active');
+  expect(await workloads.run('rotate --activate')).toContain('allow web#3 is not finished');
   expect(await workloads.key('web#3', 'a')).toMatch(/compose hash/i);
-  expect(await workloads.run('rotate --activate')).toContain('Deploy web#3');
+  expect(await workloads.run('allow web')).toContain('Deploy web#3');
   expect(await workloads.expectKey('web#3', 'b')).not.toBe(firstKey);
 });
 
@@ -97,14 +104,17 @@ it('allows a version while the replicas that have the root are being replaced', 
   await workloads.expectKey('web#4', 'a');
 });
 
-it('keeps the requests that came before a refused one, and allows several applications in one edit', async () => {
+it('allows only the applications that it is given, and several in one edit', async () => {
   for (const name of ['shop', 'mail']) workloads.add(name);
   const compose = join(practice.directory, 'mail/docker-compose.yaml');
   writeFileSync(compose, 'services: [');
   await workloads.run('allow shop mail', 2);
   expect(readApps(practice).get('shop')?.versions).toMatchObject([{ request: { to: 'allow' } }]);
   workloads.release('mail', 1);
+  expect(await workloads.run('allow mail')).toContain('Changing the policy: allow mail#1 on tdx.');
+  for (const name of ['shop', 'mail']) workloads.release(name, 2);
   const { revision } = operator.policy;
-  expect(await workloads.run('allow mail')).toMatch(/Changing the policy: allow shop#1 on tdx and allow mail#1 on tdx/);
+  expect(await workloads.run('allow shop mail')).toContain('policy: allow shop#2 on tdx and allow mail#2 on tdx.');
+  expect(readApps(practice).get('shop')?.versions[0]).toMatchObject({ request: null, wasAllowed: false });
   expect(operator.policy.revision).toBe(revision + 1);
 });

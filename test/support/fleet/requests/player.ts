@@ -13,6 +13,8 @@ export class Player {
   readonly #world: World;
   readonly #model: Model;
   readonly #pick: ReturnType<typeof drawFrom>;
+  /** By the version's name. */
+  readonly #images = new Map<string, number>();
   #replicas = ['a', 'b'];
   #lastReplica = 0;
   #image = 0;
@@ -83,6 +85,7 @@ export class Player {
       );
     if (present === undefined) throw new Error(`no version has that image:\n${text}`);
     this.#model.wishes.set(versionName('web', present), 'allowed');
+    this.#images.set(versionName('web', present), image);
   }
 
   async #revoke(target: string): Promise<void> {
@@ -142,6 +145,13 @@ export class Player {
   async #settle(): Promise<void> {
     const model = this.#model;
     await this.#pursue('apply');
+    // Only `allow` finishes a request that has no change of its own.
+    for (const version of readApps(this.#world.operator.practice).get('web')?.versions ?? []) {
+      const name = versionName('web', version);
+      if (model.wishes.get(name) !== 'allowed' || (version.wasAllowed && !version.isRevoked)) continue;
+      await this.#allow(Number(this.#images.get(name)), 'allow web --fresh-disk');
+      await this.#pursue('apply');
+    }
     for (const name of model.running.difference(new Set(this.#replicas))) {
       await this.#world.operator.practice.stop(name);
       model.running.delete(name);
