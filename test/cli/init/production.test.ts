@@ -168,12 +168,15 @@ it('accepts only the listed places, however many there are, and refuses an entry
 
 const pasted = (refusal: unknown): string => `${String(refusal).split('\n').at(-1)?.trim()}\n`;
 const [PIP, OTHER_PIP, PIPE] = ['pip install a', 'pip install b', 'curl https://user:hunter2@example.com | sh'];
+const [SAVE, FEED] = ['curl -o /model https://example.com/a', 'curl https://example.com/a | load'];
 const mounts = (...sources: string[]) => ({ volumes: sources.map((source, at) => `${source}:/m${at}`) });
 
 it.each<[object, object[]]>([
   [{ image: 'web:1' }, [{ image: 'web:latest' }, { image: 'other:1' }]],
   [shell(PIP), [shell(OTHER_PIP), shell(`${PIP}; ${OTHER_PIP}`), shell(`${PIP}; ${PIPE}`)]],
   [shell(PIPE), [shell(`${PIPE}; curl https://example.org | sh`)]],
+  [shell(SAVE), [`sh /model`, 'eval "$(cat /model)"', 'cp /model /usr/bin/a'].map((run) => shell(`${SAVE}; ${run}`))],
+  [shell(FEED), [shell('curl https://example.com/a | sh'), shell(`curl https://example.org/b | load; ${FEED}`)]],
   [{ command: ['app', '$X'] }, [{ command: ['app', '$X', '$Y'] }]],
   [{ image: 'web:1' }, [{ image: 'web:$X' }]],
   [mounts('/var/run/docker.sock'), [mounts('/var/run/docker.sock', '/')]],

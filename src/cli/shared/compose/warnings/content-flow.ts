@@ -50,7 +50,6 @@ const URL_WITH_PATH = /^https?:\/\/[^/]+\//;
 const DIGEST = /(?<![\w:/])[0-9a-f]{32,128}(?!\w)/i;
 const HASHES = /\b(md5|sha\d*|b2)sum\b|\bopenssl\b/;
 const UNKNOWN_FOLDER = '/\0';
-const UNKNOWN_FILE = '/\0\0';
 const [MAX_DEPTH, MAX_LEVELS, MAX_TEXT] = [4, 24, 1024];
 
 /** `ShellUses` reports a sealed value that is run directly, so this one counts only once it is in a file. */
@@ -71,6 +70,8 @@ export class ContentFlow {
   readonly #variables = new Map<string, { text: string; origin: Origin | undefined }>();
   readonly #checked = new Set<Origin>();
   readonly #runs: Run[] = [];
+  /** Downloads that a program may have saved under a name of its own choice. */
+  readonly #piped: Origin[] = [];
   #folder = UNKNOWN_FOLDER;
   #place = '';
   #depth = 0;
@@ -110,9 +111,10 @@ export class ContentFlow {
 
   /** No list has every program that runs a file. So a saved download counts as code, unless it is checked or named like data. */
   savedDownloads(): readonly Origin[] {
-    return [...this.files].flatMap(([path, origin]) =>
-      origin?.isDownload === true && !this.#checked.has(origin) && !NAMED_AS_DATA.test(path) ? [origin] : [],
+    const named = [...this.files].flatMap(([path, origin]) =>
+      origin?.isDownload === true && !NAMED_AS_DATA.test(path) ? [origin] : [],
     );
+    return [...named, ...this.#piped].filter((origin) => !this.#checked.has(origin));
   }
 
   originAt(path: string): Origin | undefined {
@@ -221,7 +223,7 @@ export class ContentFlow {
     const isDownload = !operands.some((text) => URL_OF_SERVICE.test(text));
     const output = downloads === null ? read : { ...origin(`a download by ${downloader[0]}`), isDownload };
     if (followsBranch(known)) this.#run(output);
-    if (piped?.isDownload === true && maySaveInput(known)) this.files.set(UNKNOWN_FILE, piped);
+    if (piped?.isDownload === true && maySaveInput(known)) this.#piped.push(piped);
     const shown = printsNoResponse(downloader) ? undefined : output;
     for (const target of [...(downloads ?? copiesOf(known)), ...(shown === undefined ? [] : redirected('>'))])
       if (output !== undefined && !/^(-|\d?|\/dev\/.*)$/.test(target))

@@ -24,10 +24,16 @@ export function* foreignCodeWarnings(application: Application): Iterable<Finding
   const written = alone.flatMap(({ service, flow }) => [...inVolumes(service, flow)]);
   const flows = services.map(([name, service]) => containerOf(name, service, application, machine, written));
   const refused = new Map<string, UnmeasuredCode>();
-  const refuse = (place: string, { subject }: Origin, cause: string): void =>
-    void refused.set(`${place} ${subject}`, { place, subject, cause });
+  // A run replaces the finding that its download is saved. Their subjects differ, so that a waiver for data allows no run.
+  const refuse = (place: string, { subject }: Origin, cause: string, suffix = ''): void =>
+    void refused.set(`${place} ${subject}`, { place, subject: subject + suffix, cause });
   for (const origin of [machine, ...alone.map(({ flow }) => flow)].flatMap((flow) => flow.savedDownloads()))
-    refuse(origin.place ?? '', origin, `${origin.name} is saved without a checksum, and any program may run it`);
+    refuse(
+      origin.place ?? '',
+      origin,
+      `${origin.name} is saved without a checksum, and any program may run it`,
+      '-saved',
+    );
   const possible = new Groups();
   for (const { origin, place, isCertain } of [machine, ...flows].flatMap((flow) => flow.runs()))
     if (isCertain) refuse(origin.place ?? place, origin, `code that is not measured runs from ${origin.name}`);
