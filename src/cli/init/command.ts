@@ -51,8 +51,6 @@ import { warningsOf } from '../shared/compose/warnings/all.js';
 import { initCommandFor, otherAgentAdvice } from '../shared/project/development-advice.js';
 
 export interface InitOptions extends IdentityOptions {
-  /** The file stood right after `-f`, where Compose takes its name. */
-  readonly forcedLikeCompose?: boolean;
   /** A fleet's values for the settings that dstack-app.toml leaves open. */
   readonly defaults?: Pick<Settings, 'members' | 'production'>;
 }
@@ -156,8 +154,6 @@ export async function init(given: string | undefined, options: InitOptions, io: 
   ];
   const aboutLeak = leakedPinWarning(visibleRoots(), target.kmsRoot ?? '', `run \`${initCommandFor(folder)}\``);
   if (aboutLeak !== null) warnings.push(`${APP_COMPOSE} ${aboutLeak}`);
-  if (options.forcedLikeCompose === true && replaced.length > 0)
-    warnings.push(`-f means --force here, unlike in Compose: it replaced ${replaced.join(' and ')}`);
   const advice = target.isDevelopment ? otherAgentAdvice(target.appId ?? expected.appId, file) : null;
   if (advice !== null) warnings.push(advice);
   for (const warning of warnings) io.err(printable(`warning: ${warning}`));

@@ -49,8 +49,10 @@ export function initCommand(): Command {
         const { printAgentService } = await import('./agent-service.js');
         return runCommand(options.json, async () => printAgentService(printAgent));
       }
-      const forcedLikeCompose =
-        file !== undefined && process.argv.some((word, at) => word === '-f' && process.argv[at + 1] === file);
-      await runCommand(options.json, (io) => init(file, { ...options, forcedLikeCompose }, io));
+      // Users of Compose write `-f <file>` to name the file, and do not mean to replace anything.
+      const { argv } = process;
+      const namesFile = file !== undefined && argv.some((word, at) => word === '-f' && argv[at + 1] === file);
+      const force = namesFile ? argv.includes('--force') : options.force;
+      await runCommand(options.json, (io) => init(file, { ...options, force }, io));
     });
 }

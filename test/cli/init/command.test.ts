@@ -1,11 +1,14 @@
+import { spawnSync } from 'node:child_process';
 import { createHash } from 'node:crypto';
 import { rmSync } from 'node:fs';
+import { join } from 'node:path';
 import { describe, expect, it, vi } from 'vitest';
 import { appIdOf } from '../../../src/cli/shared/project/id-of-file.js';
 import { readAppCompose } from '../../../src/cli/shared/project/project.js';
 import { readComposeFile } from '../../../src/cli/shared/project/read-application.js';
 import { usualComposeFile } from '../../../src/cli/shared/compose/compose-files.js';
 import { IMAGE, newRoot, project } from '../../support/cli/project.js';
+import { root } from '../../support/packed-package.js';
 import { refusedWith } from '../../support/refused-with.js';
 
 const sha256 = (text: string): string => createHash('sha256').update(text).digest('hex');
@@ -179,6 +182,21 @@ describe('settings', () => {
 });
 
 describe('an upgrade', () => {
+  it('takes -f before the file for its name, as Compose does, and not for --force', { timeout: 120_000 }, async () => {
+    const p = await app();
+    await p.init(production);
+    const upgrade = (value: number, ...words: string[]) => {
+      const before = p.read('app-compose.json');
+      p.write('compose.yaml', COMPOSE.replace('FIXED=1', `FIXED=${value}`));
+      const command = [join(root, 'bin/dstack.mjs'), 'init', '--root-ca', rootCa, ...words];
+      const { status } = spawnSync(process.execPath, command, { cwd: p.folder });
+      return { status, isReplaced: p.read('app-compose.json') !== before };
+    };
+    expect(upgrade(2, '-f', 'compose.yaml')).toEqual({ status: 1, isReplaced: false });
+    expect(upgrade(3, '-f', 'compose.yaml', '--force')).toEqual({ status: 0, isReplaced: true });
+    expect(upgrade(4, 'compose.yaml', '-f')).toEqual({ status: 0, isReplaced: true });
+  });
+
   it('needs --force, says what changes, and keeps only id and OS images for another KMS', async () => {
     const p = await app();
     await p.init(production);
@@ -188,11 +206,8 @@ describe('an upgrade', () => {
       /--force\n.*services.web.environment\n.*- allowed_envs TOKEN\n.*\+ allowed_envs OTHER/,
     );
     expect(p.expected()).toEqual(first);
-    const { text, warnings } = await p.init({ rootCa, force: true, keepPrevious: true, forcedLikeCompose: true });
-    expect([text.join(), warnings.join()]).toEqual([
-      expect.not.stringContaining('hunter2'),
-      expect.stringContaining('-f means --force'),
-    ]);
+    const { text } = await p.init({ rootCa, force: true, keepPrevious: true });
+    expect(text.join()).not.toContain('hunter2');
     expect(p.expected()).toEqual({ ...first, composeHashes: [first.composeHashes?.[0], expect.any(String)] });
     const other = newRoot();
     p.write('.sealed-env', '');
