@@ -48,6 +48,11 @@ const NO_URL = `--kms-url is missing, and ${SETTINGS} has no kms_url under [prod
 export async function sealFile(file: string, options: SealOptions, io: CommandIo): Promise<CommandResult> {
   const hostFile = options.legacy ? '.encrypted-env' : '.sealed-env';
   const { legacy, output = hostFile } = options;
+  if (basename(output) === (legacy ? '.sealed-env' : '.encrypted-env'))
+    throw new CommandError(
+      'USAGE',
+      `a machine could not open this format under the name ${basename(output)}: name it ${hostFile}, or ${legacy ? 'remove' : 'add'} --legacy`,
+    );
   const compose = readAppCompose(options.compose);
   const root = pinnedRoot(compose, options.compose);
   const warnings: string[] = [];
@@ -104,8 +109,6 @@ export async function sealFile(file: string, options: SealOptions, io: CommandIo
   const unset = allowedNames(compose.allowedEnvs).filter((name) => !variables.has(name));
   const empty = names.filter((name) => variables.get(name) === '');
   warnings.push(...valueWarnings(entries, decodeText(bytes)), ...missingWarnings(compose, variables));
-  if (['.sealed-env', '.encrypted-env'].includes(basename(output)) && basename(output) !== hostFile)
-    warnings.push(`${output} has the format of ${hostFile}, and a machine cannot open it under its present name`);
   if (isResealed) warnings.push(...keptFileWarnings(compose, variables));
   if (isMisplaced && basename(output) === hostFile) warnings.push(`${misplaced}, and now opens only in dstack dev`);
   if (legacy && existsSync(join(dirname(output), '.sealed-env')) && basename(output) === hostFile)

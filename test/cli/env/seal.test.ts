@@ -113,6 +113,7 @@ it.each<[string, { members?: object; env?: string; output?: string }]>([
   ['does not list its hash', { members: { name: 'other' } }],
   ['.env sets no variable', { env: '# A=1' }],
   ['--output must name a file', { output: '-' }],
+  ['name it .sealed-env, or add --legacy', { output: '.encrypted-env' }],
   ['--kms-url is missing', {}],
 ])('seals nothing, and says: %s', async (reason, { members, env = 'A=1', output }) => {
   const p = await project({ 'compose.yaml': COMPOSE, '.env': env });
