@@ -2,6 +2,7 @@ import { mkdtempSync, rmSync } from 'node:fs';
 import { readdir } from 'node:fs/promises';
 import { tmpdir } from 'node:os';
 import { join } from 'node:path';
+import { logDirectories } from '../../kms/audit/epoch-logs.js';
 import type { StoredLog } from '../../kms/audit/log-pages.js';
 import { releaseCountIn } from '../../kms/audit/read-log.js';
 import { printable } from '../../lib/encoding/printable.js';
@@ -49,9 +50,8 @@ export async function onSource<T>(
   read: (source: LogSource) => Promise<T>,
 ): Promise<T> {
   const warn = (text: string): void => output.err(printable(text));
-  const names = path === undefined ? [] : await readdir(path).catch(() => []);
-  for (const name of names.filter((one) => one.startsWith('earlier-')))
-    warn(`warning: the records in ${path}/${name} are not read: repeat the command with that folder alone`);
+  for (const folder of path === undefined || reader.command === 'export' ? [] : await earlierFolders(path))
+    warn(`warning: the records in ${folder} are not read: repeat the command with that folder alone`);
   if (admin === undefined) {
     if (path === undefined) throw new CommandError('USAGE', 'name the folder of a log, or a KMS with --admin');
     if (rootCa !== undefined) throw new CommandError('USAGE', '--root-ca needs an https address in --admin');
@@ -82,6 +82,18 @@ export async function onSource<T>(
     });
   };
   return path === undefined ? inTemporaryFolder(use) : use(path);
+}
+
+/** The subfolders with saved logs that the KMS's logs no longer continue. */
+export async function earlierFolders(path: string): Promise<string[]> {
+  const names = await readdir(path).catch(() => []);
+  const folders: string[] = [];
+  for (const name of names.filter((one) => one.startsWith('earlier-')).toSorted()) {
+    // An interrupted move can leave an empty one. One that cannot be listed stays, so that its reader reports it.
+    const logs = await logDirectories(join(path, name)).catch(() => null);
+    if (logs?.length !== 0) folders.push(join(path, name));
+  }
+  return folders;
 }
 
 function hasMoreThan(releases: number): IsEnough {

@@ -19,7 +19,7 @@ import { onLog } from './log-directory.js';
 import { LogEvents, rollbackLine } from './log-events.js';
 import { withLogProgress } from './log-progress.js';
 import { firstFileSince } from './log-since.js';
-import { type LogSource, onSource, type SourceOptions } from './log-source.js';
+import { earlierFolders, type LogSource, onSource, type SourceOptions } from './log-source.js';
 import { isProcessLog, processLogsIn } from './process-log-file.js';
 import { missingEnd } from './remote-logs.js';
 
@@ -164,11 +164,11 @@ export async function exportAudit(
       const options = { isPartial: partial, since: from };
       if (await isProcessLog(source.path))
         return (await processReleases(source.path, options, warn)).forEach(onRelease);
-      const reports = await exportFolder(source, { ...options, onRelease }, from, warn);
+      const reports = await exportCopy(source, { ...options, onRelease }, from, warn);
       if (isAppFound || from === null || reports.every(({ first }) => first === 1)) return;
       // Nothing is printed yet, and only the earlier files can tell a quiet application from a mistyped id.
       await source.complete();
-      await exportFolder(source, { ...options, onRelease }, null, warn);
+      await exportCopy(source, { ...options, onRelease }, null, warn);
     });
     // A mistyped id must not pass for an application that has got nothing.
     if (!isAppFound)
@@ -176,10 +176,36 @@ export async function exportAudit(
   });
 }
 
+type FolderOptions = Pick<VerifyLogOptions, 'isPartial' | 'since'> & { readonly onRelease: (release: Release) => void };
+
+/** Begins with the logs that were set aside in `earlier-…`. A record that is in several directories counts once. */
+async function exportCopy(
+  source: LogSource,
+  options: FolderOptions,
+  skipsTo: string | null,
+  warn: Warn,
+): Promise<readonly LogReport[]> {
+  const reports: LogReport[] = [];
+  const seen = new Set<string>();
+  const onEarlier = (release: Release): void => {
+    const text = JSON.stringify(release);
+    if (!seen.has(text)) options.onRelease(release);
+    seen.add(text);
+  };
+  for (const path of await earlierFolders(source.path)) {
+    const earlier = { path, logs: [], problems: [] };
+    reports.push(...(await exportFolder(earlier, { ...options, onRelease: onEarlier }, skipsTo, warn)));
+  }
+  const onRelease = (release: Release): void => {
+    if (seen.size === 0 || !seen.has(JSON.stringify(release))) options.onRelease(release);
+  };
+  return [...reports, ...(await exportFolder(source, { ...options, onRelease }, skipsTo, warn))];
+}
+
 /** @param skipsTo a time, to leave out the files before the one that holds it */
 function exportFolder(
-  { path, logs, problems }: LogSource,
-  options: Pick<VerifyLogOptions, 'isPartial' | 'since' | 'onRelease'>,
+  { path, logs, problems }: Pick<LogSource, 'path' | 'logs' | 'problems'>,
+  options: FolderOptions,
   skipsTo: string | null,
   warn: Warn,
 ): Promise<readonly LogReport[]> {

@@ -1,5 +1,5 @@
-import { readFileSync, rmSync, writeFileSync } from 'node:fs';
-import { join } from 'node:path';
+import { cpSync, mkdirSync, readFileSync, rmSync, writeFileSync } from 'node:fs';
+import { basename, join } from 'node:path';
 import { afterAll, describe, expect, it, onTestFinished } from 'vitest';
 import { exportAudit, type ExportOptions, tailAudit } from '../../../src/cli/audit/releases.js';
 import { verifyAudit } from '../../../src/cli/audit/verify.js';
@@ -146,6 +146,20 @@ describe.each([
 });
 
 describe('audit export', () => {
+  it('includes the logs that were set aside, prints each record once, and reports damage there', async () => {
+    const directory = await run(newDirectory(onTestFinished), 2);
+    const own = (await exported(directory)).out;
+    cpSync(clean, join(directory, 'earlier-a'), { recursive: true });
+    cpSync(clean, join(directory, 'earlier-a.2'), { recursive: true });
+    mkdirSync(join(directory, 'earlier-b'));
+    for (const file of filesOf(directory)) cpSync(file, join(directory, 'earlier-c', basename(file)));
+    const out = [...(await exported(clean)).out, ...own];
+    expect(out).toHaveLength(7);
+    expect(await exported(directory)).toEqual({ status: 0, out, err: '' });
+    cpSync(logWith(text.replace('call 1', 'call x')), join(directory, 'earlier-d'), { recursive: true });
+    expect(await exported(directory)).toMatchObject({ status: 1, err: expect.stringContaining('earlier-d') });
+  });
+
   it('needs the oldest files, unless --partial or --since says otherwise', async () => {
     const directory = await run(newDirectory(onTestFinished), 100);
     rmSync(filesOf(directory)[0] ?? '');
