@@ -41,11 +41,11 @@ export const normalizedName = (name: string): string => name.replaceAll(/[\s_-]|
 export class UnreadData {
   /** See `MethodOptions`. */
   readonly exact: boolean;
+  readonly strict: boolean;
   readonly #method: DescMethodUnary;
   readonly #main: readonly DescField[];
   readonly #names: ReadonlySet<string>;
   readonly #givesEvidence: boolean;
-  readonly #strict: boolean;
   readonly #nameFields: readonly DescField[];
 
   constructor(method: DescMethodUnary, options: MethodOptions<never>) {
@@ -53,7 +53,7 @@ export class UnreadData {
     const { input } = method;
     this.exact = exact;
     this.#method = method;
-    this.#strict = strict;
+    this.strict = strict;
     this.#names = new Set([...input.fields.map(({ name }) => name), ...retiredFields]);
     this.#givesEvidence = method.output.fields.some(({ name }) => EVIDENCE.has(name));
     this.#main = fieldsNamed(input, mainFields);
@@ -78,8 +78,8 @@ export class UnreadData {
       lacksMain ??= this.#main.length > 0 && !hasAny(message, this.#main);
       const refused =
         field === undefined
-          ? this.#strict || lacksMain || (this.#isBinding(name) && !this.#repeats(name, value, written))
-          : written(field) === undefined || (this.#strict && written(field) !== value);
+          ? this.strict || lacksMain || (this.#isBinding(name) && !this.#repeats(name, value, written))
+          : written(field) === undefined || (this.strict && written(field) !== value);
       if (refused) throw invalidArgument(`unknown field \`${name.slice(0, MAX_ECHO)}\`: ${this.#takes()}`);
     }
   }
@@ -96,7 +96,7 @@ export class UnreadData {
       const field = this.#fieldMeant(name);
       if (field === undefined && value === '') continue;
       const isLost =
-        this.#strict || (this.#isBinding(name) && !this.#repeats(name, value, (read) => textOf(message, read)));
+        this.strict || (this.#isBinding(name) && !this.#repeats(name, value, (read) => textOf(message, read)));
       if (field === undefined ? !lacksMain && !isLost : value === textOf(message, field)) continue;
       const advice = field === undefined ? this.#takes() : `a POST takes ${field.name}`;
       throw invalidArgument(`parameter \`${name.slice(0, MAX_ECHO)}\` is not read: ${advice} in the body`);

@@ -48,6 +48,9 @@ export function decodeQuery({ method, unread }: PrpcEntry, query: string | null)
     for (const [name, node] of parseQuery(query).parts)
       if (node.kind !== 'text') sent.set(name, null);
       else if (node.text !== '' && !isEmptyDemand(name, node.text)) sent.set(name, node.text);
+    // A parameter without `=` is the rest of a value whose `&` was not escaped, as in `path=AT&T`.
+    if (unread.strict)
+      for (const name of query.split('&')) if (name !== '' && !name.includes('=')) sent.set(name, null);
     sent.delete('json');
     sent.delete('encoding');
     unread.checkNames(message, sent);

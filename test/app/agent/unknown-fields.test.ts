@@ -42,7 +42,7 @@ it.each([
     expect(await send(`${path}?user=b`, JSON_TYPE, '{"path":"a"}')).toEqual(REFUSED);
     expect(await send(`${path}?user=&path=a`, JSON_TYPE, '{"path":"a"}')).toBe('served');
   }
-  for (const query of ['name=a', 'path=a&user=b']) expect(await send(`${prpc}?${query}`)).toEqual(REFUSED);
+  for (const query of ['name=a', 'path=a&user=b', 'path=AT&T']) expect(await send(`${prpc}?${query}`)).toEqual(REFUSED);
   expect(await send(`${prpc}?path=a&user=&json`)).toBe('served');
   for (const query of ['', '?path=', '?json']) expect(await send(prpc + query)).toContain('path is missing or empty');
   expect(await send(prpc, JSON_TYPE, '{"path":null}')).toContain('path is missing or empty');
