@@ -167,6 +167,8 @@ pub struct TlsKey {
     pub key: String,
     /// Certificates in PEM, leaf first, root last.
     pub certificate_chain: Vec<String>,
+    /// With `usage_ra_tls` and `usage_client_auth`: the CA in PEM under which only the KMS verifies.
+    pub kms_server_ca: Option<String>,
 }
 
 impl fmt::Debug for TlsKey {

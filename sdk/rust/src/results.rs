@@ -32,7 +32,7 @@ pub(crate) fn tls_key(answer: &Answer) -> Result<TlsKey, Error> {
     answer.require(is_pem(&key, "PRIVATE KEY"), "key", "a private key in PEM")?;
     let is_whole = !certificate_chain.is_empty() && certificate_chain.iter().all(|each| is_pem(each, "CERTIFICATE"));
     answer.require(is_whole, "certificate_chain", "a list of certificates in PEM")?;
-    Ok(TlsKey { key, certificate_chain })
+    Ok(TlsKey { key, certificate_chain, kms_server_ca: answer.optional_text("kms_server_ca")? })
 }
 
 fn is_pem(text: &str, label: &str) -> bool {

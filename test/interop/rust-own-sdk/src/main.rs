@@ -34,6 +34,13 @@ fn main() -> Outcome {
         let chain = client.get_tls_key(&options)?.certificate_chain;
         equal(chain[chain.len() - 1].trim(), std::fs::read_to_string(text("kmsCa"))?.trim())
     })?;
+    check("dstack-node get_tls_key: the server CA comes with a client certificate", || {
+        equal(client.get_tls_key(&Default::default())?.kms_server_ca, None)?;
+        let options = TlsKeyOptions { usage_ra_tls: true, usage_client_auth: true, usage_server_auth: false, ..Default::default() };
+        let key = client.get_tls_key(&options)?;
+        let ca = key.kms_server_ca.ok_or("no server CA")?;
+        equal((ca.starts_with("-----BEGIN CERTIFICATE-----"), key.certificate_chain.contains(&ca)), (true, false))
+    })?;
     check("dstack-node get_token: a JWT that is not in the debug output", || tokens(&client, text("appId")))?;
     check("dstack-node get_key_of_epochs: the key again", || epochs(&client))?;
     check("dstack-node sign and verify", || {
