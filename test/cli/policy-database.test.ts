@@ -107,6 +107,34 @@ it('no import allows a version again that had leaked keys', async (context) => {
   expect(await policy('import old.json --replace 2')).toContain('takes away a leak record');
 });
 
+it('an import after a restore undoes no later revocation or leak, and succeeds once the file repeats them', async (context) => {
+  const { server, policy } = await site(context);
+  const app = `--app-id ${'00'.repeat(20)}`;
+  await policy('import first.json');
+  await policy(`allow-kms --measurement ${version(8)}`);
+  const dump = server.dump();
+  await policy(`allow-kms --measurement ${version(9)}`);
+  await policy('export --output lost.json');
+  server.sql(dump);
+  await policy(`revoke-kms --measurement ${version(8)}`);
+  await policy(`allow --os-image ${version(7)}`);
+  expect(await policy('import lost.json --replace 4 --dry-run')).toContain('its import undoes them');
+  expect(await policy('import lost.json --replace 4', 1)).toContain(`- kms.mrAggregated ${version(8)}`);
+  await policy(`revoke-kms --measurement ${version(8)}`, 0, 'lost.json');
+
+  await policy(`leaked ${app}`);
+  const [, mark = ''] =
+    /policy (leaked .*) --policy lost.json\n/.exec(await policy('import lost.json --replace 5', 1)) ?? [];
+  expect(server.sql('SELECT count(*) FROM dstack_policy')).toBe('5');
+  await policy(mark, 0, 'lost.json');
+  expect(await policy('import lost.json --replace 5')).toContain(`+ osImages ${version(7)}`);
+  const listed = await policy('list');
+  expect(listed).toContain(`leak.composeHashes ${version(0)}`);
+  expect(listed).not.toContain(`00.composeHashes ${version(0)}`);
+  expect(listed).toContain(version(9));
+  expect(listed).not.toContain(version(8));
+});
+
 it('no edit is made while two servers of the URL are primaries', async (context) => {
   const { server, policy } = await site(context);
   const other = await postgres(context);

@@ -7,11 +7,13 @@ import { CommandError } from '../../lib/errors/command-error.js';
 import type { CommandResult } from '../command-result.js';
 import { replaceUserFile } from '../replace-file.js';
 import { readNamed } from '../run-command.js';
+import { shellWord } from '../shell-word.js';
 import { refused } from './changes.js';
 import { usage } from './options.js';
 import { PolicyDocument } from './document.js';
 import { assertFits, changedLines, loadPolicyFile, setRevision, sizeWarnings, without } from './edit.js';
 import { epochsIn, isReached, leakedWords } from './later-epochs.js';
+import type { UndoneEdits } from './later-edits.js';
 import { type Attempt, compareAndSwap, documentOf, rowOf, withTable } from './stored.js';
 import { undoneInDatabase } from './undone-edits.js';
 
@@ -67,21 +69,22 @@ export async function importPolicy(file: string, options: ImportOptions): Promis
   const url = databaseIn(options);
   if (isDatabaseUrl(file)) throw usage('name the file to import first, and the database with --policy');
   const { text } = loadPolicyFile(file);
-  const undone = options.replace === undefined ? [] : await undoneWarnings(url, new PolicyDocument(text));
-  const result = await compareAndSwap(url, (newest) => attemptImport(file, new PolicyDocument(text), newest, options));
+  const edits = options.replace === undefined ? null : await undoneInDatabase(url, new PolicyDocument(text));
+  const result = await compareAndSwap(url, (newest) =>
+    attemptImport(file, new PolicyDocument(text), newest, options, edits),
+  );
+  const undone = edits === null ? [] : undoneWarnings(edits);
   return undone.length === 0 ? result : { ...result, warnings: [...(result.warnings ?? []), ...undone] };
 }
 
 /** The row that the import of this file, or of an empty policy, stores in an empty database. */
 export function firstRevision(file: string | undefined): NewRevision {
   const policy = file === undefined ? new PolicyDocument('{}\n') : loadPolicyFile(file);
-  return attemptImport(file ?? '', policy, null, { policy: '', dryRun: false }).next as NewRevision;
+  return attemptImport(file ?? '', policy, null, { policy: '', dryRun: false }, null).next as NewRevision;
 }
 
 /** Among the changes of an import after a restore, nothing else tells a lost edit from one that is undone. */
-async function undoneWarnings(url: string, policy: PolicyDocument): Promise<string[]> {
-  const edits = await undoneInDatabase(url, policy);
-  if (edits === null) return [];
+function undoneWarnings(edits: UndoneEdits): string[] {
   const lines = [
     ...edits.leaks.map((leak) => `dstack policy ${leakedWords(leak)}`),
     ...changedLines({ ...edits, removed: [...edits.removed, ...edits.inDoubt] }),
@@ -96,6 +99,7 @@ function attemptImport(
   policy: PolicyDocument,
   newest: NewestRevision | null,
   { policy: url, replace, dryRun }: ImportOptions,
+  undone: UndoneEdits | null,
 ): Attempt<CommandResult> {
   const before = newest === null ? new PolicyDocument('{}') : documentOf(newest);
   const base = readRevision(policy.get(['basedOn']));
@@ -108,6 +112,8 @@ function attemptImport(
   const mistakes = without(policy.review().problems, before.review().problems);
   if (mistakes.length > 0) throw refused(`${file} has mistakes: ${mistakes.join('; ')}`);
 
+  // Replacing the policy by an export of one of its own revisions is a deliberate rollback.
+  if (undone !== null && !dryRun && (base === null || isLost)) assertKeepsRevocations(file, policy, undone);
   assertNoLeakedVersion(file, before, policy);
 
   // A KMS may know the first revision from the file, so that keeps its number unless it was edited by hand.
@@ -148,6 +154,20 @@ function assertReplaceable(file: string, base: Revision | null, newest: NewestRe
       `${file} began as a revision ${base.number} that this database lacks, so each may have revocations that the other lacks. Compare them with --replace ${number} --dry-run`,
     );
   throw refused(`${file} began as revision ${base.number}, and would undo the edits up to revision ${number}. ${anew}`);
+}
+
+const REVOCABLE = /\b(composeHashes|osImages|mrAggregated|devices) \w+$/;
+
+/** Refuses only what an edit of the file resolves, so that a restored database can always be repaired. */
+function assertKeepsRevocations(file: string, policy: PolicyDocument, { leaks, removed }: UndoneEdits): void {
+  const listed = new Set(policy.review().lines);
+  const lines = [
+    ...leaks.map((leak) => `dstack policy ${leakedWords(leak)} --policy ${shellWord(file)}`),
+    ...changedLines({ added: [], removed: removed.filter((line) => REVOCABLE.test(line) && listed.has(line)) }),
+  ];
+  if (lines.length === 0) return;
+  const heading = `${file} would undo these revocations of the database; nothing was changed. Repeat them in that file, and import it again:`;
+  throw new CommandError('REFUSED', [heading, ...lines].join('\n  '));
 }
 
 /** An export from before a leak has its versions, and lacks its mark. */
