@@ -100,6 +100,7 @@ const REMEDIES: { readonly [Code in DiagnosticCode]: (facts: Facts<Code>) => str
     `replace that replica with a new machine, as in docs/guides/adding-a-replica.md. Only if the thief never had access to the old machine, you can instead ${NEWEST_POLICY}, and ${FETCH} on that machine`,
   PEER_OTHER_APP_EPOCH: () =>
     `${NEWEST_POLICY}. Never go back to keys that have leaked. If you mean to go back to other keys, or to let the application stay on an earlier root, confirm that on each replica, as in ${BY_HAND}#going-back`,
+  PEER_OTHER_HOLDERS: () => 'replace or stop the replicas whose setting is outdated, and back up again',
   PEER_OTHER_LEAK: () =>
     `put the leak record that covers more app epochs into the newest policy, and give that to every replica. Only if the keys never leaked, confirm the rollback on each replica instead, as in ${ROLLBACK_STEPS}`,
   PEER_OTHER_ROOT: () => KEEP_ONE_ROOT,

@@ -45,6 +45,7 @@ const CAUSES: Readonly<Record<DiagnosticCode, string>> = {
   PEER_NOT_OF_THIS_ROOT: 'A replica has called under a root that this KMS does not hold, or that has leaked',
   PEER_ON_LEAKED_ROOT: 'A peer serves a root that has leaked',
   PEER_OTHER_APP_EPOCH: 'A peer serves another epoch of an application',
+  PEER_OTHER_HOLDERS: 'A peer has other backup holders or another threshold',
   PEER_OTHER_LEAK: 'A peer has another leak record for an application',
   PEER_OTHER_ROOT: 'A peer holds another root for the same epoch',
   PEER_OTHER_ROOT_AFTER_LEAK: 'A peer holds another root for the same epoch, and a root has leaked',

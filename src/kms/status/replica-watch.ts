@@ -194,5 +194,5 @@ function describeLackedRoot(url: string, epoch: number): string {
 }
 
 function describeOtherHolders(url: string): string {
-  return `${url} has other holders or another threshold in core.backup: update or stop the replicas whose setting is outdated, and back up again`;
+  return diagnosed(`${url} has other holders or another threshold in core.backup`, 'PEER_OTHER_HOLDERS');
 }

@@ -199,10 +199,10 @@ function chooseBackupSource(picture: Picture, replicas: readonly Administered[],
   throw new Stopped('REFUSED', about(judge(picture), 'roots', 'health'), heading);
 }
 
-/** Writes backup.json into a new folder, and returns its path. */
+/** Writes backup.json into a new folder, and returns its path. The holders of fleet.toml count, and not an outdated peer's. */
 async function exportRoots(run: Run, source: Administered, rootEpoch: number): Promise<string> {
   const { backup: file, result } = await createBackup(run.fleet, rootEpoch, (path) =>
-    saveBackup(source.port.call, path),
+    saveBackup(source.port.call, path, run.fleet.config.backup, true),
   );
   const { status = 0, text } = result;
   if (status !== 0) throw refused(...text);

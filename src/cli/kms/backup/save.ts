@@ -3,6 +3,7 @@ import { readFile } from 'node:fs/promises';
 import { Admin } from '../../../../gen/dstack/kms/v1/admin_pb.js';
 import { messageChain } from '../../../lib/errors/base.js';
 import { CommandError } from '../../../lib/errors/command-error.js';
+import { diagnosticsIn } from '../../../lib/errors/diagnostic.js';
 import { DurableFiles } from '../../../lib/files/durable-files.js';
 import type { BackupPolicy } from '../../../kms/backup/holders.js';
 import { hasHolders } from '../../../kms/backup/stored-backups.js';
@@ -18,17 +19,22 @@ import { intactBackup } from './inputs.js';
 /**
  * `dstack kms backup`. A backup without problems is confirmed to the KMS as stored.
  * @param holders those that the backup must be for; null for any
+ * @param areHoldersSettled true if the caller knows that this KMS has the right holders, whichever its peers have
  */
 export async function saveBackup(
   call: AdminCall,
   file: string,
   holders: BackupPolicy | null = null,
+  areHoldersSettled = false,
 ): Promise<CommandResult> {
   if (file === '-') throw new CommandError('USAGE', '--output takes the name of a file');
   // It may be the only backup of another root.
   if (existsSync(file)) throw new CommandError('USAGE', `${file} exists: choose another name`);
   const target = regularFile(file);
-  const { backup: text, problems, warnings } = await call(Admin.method.createBackup);
+  const { backup: text, problems: reported, warnings } = await call(Admin.method.createBackup);
+  const isAboutHolders = (problem: string): boolean =>
+    diagnosticsIn(problem).some(({ code }) => code === 'PEER_OTHER_HOLDERS');
+  const problems = reported.filter((problem) => !areHoldersSettled || !isAboutHolders(problem));
   const backup = await intactBackup(text, 'the answer of the KMS', null);
   if (holders !== null && !hasHolders(backup, holders))
     throw new CommandError(

@@ -3,6 +3,7 @@ import { cpSync, existsSync, globSync, readFileSync, renameSync, rmSync, writeFi
 import { join } from 'node:path';
 import { generateX25519Identity, identityToRecipient } from 'age-encryption';
 import { afterAll, beforeEach, expect, it, vi } from 'vitest';
+import { lastBackup } from '../../../../src/cli/fleet/folder/backups.js';
 import { readMachines } from '../../../../src/cli/fleet/folder/machines.js';
 import { FolderProofs } from '../../../../src/cli/fleet/policy/folder-proofs.js';
 import { readFleetFile } from '../../../../src/cli/shared/fleet-file/fleet-file.js';
@@ -166,4 +167,16 @@ it('proves a version to a signer in a recovered folder, when the maker of its ro
   await operator.run('recover saved --identity holders/bob.key --identity holders/alice.key');
   const proofs = new FolderProofs(readFleetFile(practice.fleetFile));
   expect(await proofs.version('web', composeHash)).toMatchObject({ name: mine.named('web#2') });
+});
+
+it('makes a good backup when it retires replicas that still run with a withdrawn holder', async () => {
+  const withdrawn = await replaceHolder();
+  practice.addReplicas('e', 'f');
+  await operator.run('apply', 4);
+  await practice.deploy('e', 'f');
+  await operator.run('apply', 4);
+  practice.removeReplicas('b', 'c');
+  await operator.run('apply');
+  expect(await operator.run('backup')).toContain('Give every holder a copy');
+  expect(readFileSync(String(lastBackup(practice)), 'utf8')).not.toContain(withdrawn);
 });
