@@ -37,7 +37,7 @@ export async function openPinnedCall(
   if (!equalBytes(checkRootPin(root, null), pin))
     throw new KmsClientError(
       'KMS_NOT_TRUSTED',
-      `the current root of ${url} is not the pinned one: it is another KMS, or its root was rotated and the new one must be pinned`,
+      `the current root of ${url} is not the pinned one: it is another KMS, the pinned root is not active yet, or its root was rotated and the new one must be pinned`,
     );
   const checked = async (method: KmsMethod, body: object = {}): Promise<JsonFields> => {
     const response = await call(kms, root, method, body);

@@ -16,7 +16,7 @@ import { readWholeFileSync } from '../../lib/files/read-file.js';
 import type { AppCompose } from '../../guest-agent/app-compose.js';
 import { type CommandIo, readInput } from '../command-io.js';
 import type { CommandResult } from '../command-result.js';
-import { developmentSystem, inDevelopmentShell } from '../shared/development/system-file.js';
+import { developmentSystem, inDevelopmentShell, nearestFleetFile } from '../shared/development/system-file.js';
 import { latin1 } from '../../lib/encoding/bytes.js';
 import { interpolate, MissingVariable } from '../shared/compose/template.js';
 import { eachText } from '../shared/compose/tree.js';
@@ -26,7 +26,8 @@ import { readPrevious } from '../shared/project/manifest.js';
 import { APP_COMPOSE, readAppCompose, readExpectIn } from '../shared/project/project.js';
 import { readSettings, SETTINGS } from '../shared/project/settings.js';
 import { isDevelopmentRoot, siteOf, visibleRoots } from '../shared/project/site.js';
-import { isPending, leakedPinWarning } from '../shared/development/roots.js';
+import { type DevelopmentRoots, isPending, leakedPinWarning, rootsOfFleet } from '../shared/development/roots.js';
+import { attempt } from '../attempt.js';
 import { listed } from '../shared/compose/warnings/application.js';
 import { replaceUserFile } from '../replace-file.js';
 import { readNamed } from '../run-command.js';
@@ -83,13 +84,16 @@ export async function sealFile(file: string, options: SealOptions, io: CommandIo
   if (isMisplaced && options.output === undefined)
     throw new CommandError('REFUSED', `${misplaced}: give another --output for dstack dev`);
   const step = `run \`${initCommandFor(dirname(options.compose))}\`, and seal new secrets`;
-  const aboutLeak = leakedPinWarning(visibleRoots(), root, step);
+  const ofFleet = fleetRootsAbove(options.compose);
+  const aboutLeak =
+    leakedPinWarning(visibleRoots(), root, step) ??
+    (ofFleet && leakedPinWarning(ofFleet, root, 'make a new version, and seal new secrets for that'));
   if (aboutLeak !== null) throw new CommandError('REFUSED', `${options.compose} ${aboutLeak}`);
   const { url, isGuess } =
     options.kmsUrl === undefined ? kmsUrlOf(root, project) : { url: options.kmsUrl, isGuess: false };
   const sealed = await sealVariables(variables, { url, root, appId, legacy }, warn).catch((error: unknown) => {
     if (!(error instanceof KmsClientError)) throw error;
-    if (error.code === 'KMS_NOT_TRUSTED' && isPending(visibleRoots(), root))
+    if ([visibleRoots(), ofFleet].some((roots) => roots !== null && isPending(roots, root)))
       throw new CommandError(
         'REFUSED',
         `${options.compose} pins a root that is not active yet. Activate it, and seal again`,
@@ -131,6 +135,12 @@ export async function sealFile(file: string, options: SealOptions, io: CommandIo
     ],
     json: { appId, names, output, hostFile, unset, empty, warnings },
   };
+}
+
+/** A damaged folder stops nothing, since the KMS is asked too. */
+function fleetRootsAbove(compose: string): DevelopmentRoots | null {
+  const file = nearestFleetFile(dirname(resolve(compose)));
+  return file === null ? null : attempt(() => rootsOfFleet(dirname(file)));
 }
 
 function pinnedRoot({ keyProvider, keyProviderId }: AppCompose, path: string): string {

@@ -31,17 +31,25 @@ export interface DevelopmentRoots {
 
 export function developmentRoots(directory: string): DevelopmentRoots {
   const stored = rootsInKeyDirectory(join(directory, KEYS));
-  const ofFleet = trustedRoots({ directory });
-  if (ofFleet.length === 0) return stored;
-  const records = recordsOf({ directory });
-  const later = ofFleet
-    .map(({ ca_pubkey }, epoch) => ({ epoch, pin: ca_pubkey, certificate: caFile({ directory }, epoch) }))
-    .filter(({ epoch, pin }) => epoch > 0 && pin !== '');
+  if (trustedRoots({ directory }).length === 0) return stored;
+  const ofFleet = rootsOfFleet(directory);
   return {
     // The key directory of a fleet has a copy of the first root's certificate.
-    all: [...stored.all.slice(0, 1), ...later],
+    all: [...stored.all.slice(0, 1), ...ofFleet.all.filter(({ epoch }) => epoch > 0)],
+    epochsAfterLeaks: [...ofFleet.epochsAfterLeaks, recordsOf({ directory }).firstSafeEpoch],
+    servedEpoch: ofFleet.servedEpoch,
+  };
+}
+
+/** The roots that a fleet's folder has verified, in development or in production. */
+export function rootsOfFleet(directory: string): DevelopmentRoots {
+  const records = recordsOf({ directory });
+  return {
+    all: trustedRoots({ directory })
+      .map(({ ca_pubkey }, epoch) => ({ epoch, pin: ca_pubkey, certificate: caFile({ directory }, epoch) }))
+      .filter(({ pin }) => pin !== ''),
     // These two differ while a leaked root is being replaced.
-    epochsAfterLeaks: [records.recordedSafeEpoch, records.firstSafeEpoch],
+    epochsAfterLeaks: [records.recordedSafeEpoch, records.leak?.rootEpoch ?? 0],
     servedEpoch: newestServed({ directory }),
   };
 }

@@ -1,7 +1,8 @@
 // The versions of applications when a leaked root is replaced under a policy file.
-import { appendFileSync, writeFileSync } from 'node:fs';
+import { appendFileSync, cpSync, mkdtempSync, rmSync, writeFileSync } from 'node:fs';
+import { tmpdir } from 'node:os';
 import { join } from 'node:path';
-import { afterAll, expect, it, vi } from 'vitest';
+import { afterAll, expect, it, onTestFinished, vi } from 'vitest';
 import { dstack } from '../../../support/bin/run-dstack.js';
 import { APP, Operator } from '../../../support/fleet/operator.js';
 import { startPractice } from '../../../support/fleet/practice.js';
@@ -30,21 +31,26 @@ it('removes the earlier versions with the activation, whether the fleet file nam
 
   practice.removeReplicas('a', 'b');
   practice.addReplicas('c', 'd');
-  const seal = () => {
-    const manifest = `${workloads.folderOf('web#1')}/app-compose.json`;
-    const files = `${at('.env')} --compose ${at(manifest)} --output ${at('sealed')}`;
+  // The owner of an application need not have the fleet's folder.
+  const owners = mkdtempSync(join(tmpdir(), 'owner-'));
+  onTestFinished(() => rmSync(owners, { recursive: true }));
+  cpSync(at(workloads.folderOf('web#1')), owners, { recursive: true });
+  const seal = (folder = owners) => {
+    const files = `${at('.env')} --compose ${folder}/app-compose.json --output ${at('sealed')}`;
     return dstack(`env seal ${files} --kms-url https://localhost:${operator.portOf('a')}`.split(' '));
   };
   writeFileSync(at('.env'), 'TOKEN=new\n');
   expect(await seal()).toMatchObject({ status: 0 });
   await workloads.run('rotate --leaked', 4);
   await expect
-    .poll(seal, { timeout: 60_000 })
+    .poll(() => seal(), { timeout: 60_000 })
     .toMatchObject({ status: 1, stderr: expect.stringContaining('has leaked') });
   expect(await workloads.run('allow web', 1)).toContain('no safe root to pin yet');
   await practice.deploy('c', 'd');
   await workloads.run('rotate --leaked', 4);
   await workloads.run('allow web', 4);
+  expect((await seal(at(workloads.folderOf('web#1')))).stderr).toContain('pins a root that has leaked');
+  expect((await seal(at(workloads.folderOf('web#2')))).stderr).toContain('Activate it, and seal again');
   await operator.editPolicy(`allow --app-id ${LATER.appId} --compose-hash ${LATER.composeHash}`);
   expect(await workloads.key('web#2', 'a'), 'it gets no leaked key').toMatch(/compose hash/i);
 
