@@ -17,9 +17,10 @@ import { readPolicy } from '../policy/change-policy.js';
 import { type PolicyView, versionsOf } from '../policy/policy.js';
 import { unknownVersions } from '../policy/unknown-entries.js';
 import { refused, type Run, warn } from '../run.js';
+import { hashesStarting } from './known-hashes.js';
 import { demandBootUnderNewRoot } from './next-versions.js';
 import { abandonedRequests, creationsDue, lastChangeNumber, proposedIn, requestedVersions } from './requests.js';
-import { hashesStarting, readVersionName, versionName } from './version-name.js';
+import { readVersionName, versionName } from './version-name.js';
 import { type Pinned, presentVersion, rootToPin, writeEnclaveSettings } from './versions.js';
 
 export async function allow(run: Run, names: readonly string[]): Promise<readonly string[]> {

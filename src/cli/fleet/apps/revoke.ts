@@ -7,8 +7,9 @@ import { isOnChain } from '../policy/by-hand.js';
 import { findApp, proposeChange, readPolicy } from '../policy/change-policy.js';
 import { type PolicyView, versionsOf, type Wait } from '../policy/policy.js';
 import { refused, type Run } from '../run.js';
+import { hashesStarting } from './known-hashes.js';
 import { lastChangeNumber, revocationsDue } from './requests.js';
-import { hashesStarting, readVersionName, versionName } from './version-name.js';
+import { readVersionName, versionName } from './version-name.js';
 
 /** Takes the next step of every requested revocation. Returns null once the policy has them all. */
 export async function continueRevocations(run: Run): Promise<Wait | null> {

@@ -1,7 +1,5 @@
 // A version is named by its hash, so that every copy of a fleet's folder gives it the same name.
 import { CommandError } from '../../../lib/errors/command-error.js';
-import type { App } from '../folder/apps.js';
-import { type PolicyView, versionsOf } from '../policy/policy.js';
 
 export const shortHash = (composeHash: string): string => composeHash.slice(0, 12);
 
@@ -20,11 +18,4 @@ export function readVersionName(text: string): { readonly name: string; readonly
     'USAGE',
     `${text} names no version. Give the application, @, and at least the first 8 digits of the hash, as \`dstack fleet status\` lists them`,
   );
-}
-
-/** The hashes with this start among the versions of the policy and of the folder, since a colleague may have allowed one. */
-export function hashesStarting(start: string, app: App, view: PolicyView | null): string[] {
-  const { listed, queued, removed } = versionsOf(view, app.id);
-  const own = [...app.versions, ...app.otherRevocations].map(({ composeHash }) => composeHash);
-  return [...new Set([...listed, ...queued, ...removed, ...own])].filter((hash) => hash.startsWith(start));
 }

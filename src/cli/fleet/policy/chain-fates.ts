@@ -2,6 +2,7 @@
 import { ZERO_HASH } from '../../../kms/policy/chain/abi.js';
 import { CommandError } from '../../../lib/errors/command-error.js';
 import { areStillAsked } from '../apps/requests.js';
+import { removedEntries } from '../../chain/contract-history.js';
 import { inParallel } from '../../chain/in-parallel.js';
 import { Plan } from '../../chain/plan.js';
 import { idOf, type Proposal, stateOf } from '../../chain/timelock.js';
@@ -36,7 +37,20 @@ async function fateOf(plan: Plan, fleet: FleetFile, record: ChangeRecord, asked:
   if (fate !== 'unsent' && fate !== 'scheduled') return fate;
   const versions = record.edits.filter((edit) => edit.kind === 'allow-version');
   const isRight = areStillAsked(fleet, versions) && record.edits.every((edit) => isStillWanted(fleet, edit, asked));
-  return isRight && record.owner === (await ownerOf(plan, fleet)) ? fate : 'withdrawn';
+  if (!isRight || record.owner !== (await ownerOf(plan, fleet))) return 'withdrawn';
+  const isOvertaken = fate === 'unsent' && record.code === 'ALLOW_VERSIONS' && (await isRevokedSince(plan, record));
+  return isOvertaken ? 'cancelled' : fate;
+}
+
+/** True if the contract has revoked one of its versions since it was proposed. Its file would undo that. */
+async function isRevokedSince(plan: Plan, { edits, block }: ChangeRecord): Promise<boolean> {
+  const versions = edits.filter((edit) => edit.kind === 'allow-version');
+  const found = await inParallel(versions, async ({ appId, composeHash }) =>
+    removedEntries(await plan.historyOf(`0x${appId}`)).some(
+      (one) => one.value === `0x${composeHash}` && one.block > block,
+    ),
+  );
+  return found.includes(true);
 }
 
 /** A timelock forgets a cancelled operation, so only its events or an earlier sighting tell it from an unsent one. */

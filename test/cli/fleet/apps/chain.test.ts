@@ -2,7 +2,7 @@
 import { rmSync } from 'node:fs';
 import { join } from 'node:path';
 import { expect, it, vi } from 'vitest';
-import { readChanges } from '../../../../src/cli/fleet/folder/changes.js';
+import { readChanges, saveChanges } from '../../../../src/cli/fleet/folder/changes.js';
 import type { BootInfo } from '../../../../src/attestation/evidence/boot-info.js';
 import { epochCall } from '../../../../src/kms/policy/chain/requests.js';
 import { hex } from '../../../../src/lib/encoding/hex.js';
@@ -30,9 +30,8 @@ it('raises no delay while an earlier operation could still run without it', asyn
   expect(await workloads.run('allow web', 1)).toContain(
     'the delay is not raised, since these operations could still run',
   );
-  await execute();
-  expect(await workloads.run('apply')).toContain('allow web#1 is not finished. Run `dstack fleet allow web`');
   expect(files()).toEqual([]);
+  await execute();
 });
 
 it('raises the delay with the first version, and confines its application to its platform', async () => {
@@ -98,6 +97,35 @@ it('revokes all versions, also one that is asked for during the delay, which doe
       .map(({ fate }) => fate),
   ).toEqual(['done', 'withdrawn', 'done']);
   expect(files()).toEqual([]);
+});
+
+it('offers no change again whose version was allowed and revoked by hand meanwhile', async () => {
+  workloads.release('web', 4);
+  await workloads.run('allow web', 4);
+  rmSync(join(practice.directory, 'changes'), { recursive: true });
+  const { appId, composeHash } = workloads.identityOf('web#4');
+  const calls = [];
+  for (const verb of ['add', 'remove'])
+    calls.push(
+      await governance.schedule(`0x${appId}`, `${verb}ComposeHashAtEpoch(uint256,bytes32)`, 0n, `0x${composeHash}`),
+    );
+  await governance.passDelay();
+  for (const execute of calls) await execute();
+  await workloads.run('apply');
+  expect(files()).toEqual([]);
+  expect(await workloads.run('allow web', 1)).toContain('web#4, which was revoked');
+});
+
+it('proposes no request of an interrupted command', async () => {
+  workloads.release('web', 5);
+  await workloads.run('allow web', 4);
+  // As after a command that was killed between the request and the record of its change.
+  const changes = readChanges(practice).slice(0, -1);
+  for (const name of ['changes', 'changes.json']) rmSync(join(practice.directory, name), { recursive: true });
+  await saveChanges(practice, changes);
+  expect(await workloads.run('apply')).toContain('allow web#5 is not finished. Run `dstack fleet allow web`');
+  expect(files()).toEqual([]);
+  await workloads.run('revoke web#5');
 });
 
 it('goes on with a rotation in `apply`', async () => {
