@@ -117,7 +117,7 @@ const PARTS: Readonly<Record<string, readonly Row[]>> = {
   status: [
     {
       codes: ['LEAK_OPEN'],
-      text: "The [steps after a leak](docs/guides/after-a-leak.md) are not finished. If an application's leak was a false alarm and its leak record never came into force, delete its `leak-<id>.json`.",
+      text: "The [steps after a leak](docs/guides/after-a-leak.md) are not finished. If an application's leak was a false alarm and its leak record never came into force, delete its `leak-<id>.json`. For a root's that is not recorded yet, delete `leak-reported.json`.",
     },
     {
       codes: ['NOT_RETIRED', 'WINDOW_OPEN'],

@@ -1,15 +1,16 @@
 // `dstack fleet apply`. The planner decides its steps.
 import { kmsUrlsOf } from '../shared/fleet-file/cloud-file.js';
+import { reportedLeakFile } from '../shared/fleet-folder/paths.js';
 import { recordsOf } from '../shared/fleet-folder/records.js';
 import { newestServed, trustedRoots } from '../shared/fleet-folder/roots.js';
 import { abandonedRequests } from './apps/requests.js';
 import { continueRevocations } from './apps/revoke.js';
-import { about, type Code, finding, PersonMustAct, REPEAT } from './finding.js';
+import { about, type Code, finding, PersonMustAct, REPEAT, stoppedAt } from './finding.js';
 import { readMachines } from './folder/machines.js';
 import { judge } from './judge/judge.js';
 import { pinFindings } from './judge/pins.js';
 import { unrecordedLeakWarning } from './leak/leak-advice.js';
-import { isReplacingRoot } from './leak/open-leak.js';
+import { AFTER_LEAK, isReplacingRoot } from './leak/open-leak.js';
 import { updateAdminAddresses } from './machines/adoption.js';
 import { converge } from './planner/converge.js';
 import { RULES } from './planner/rules.js';
@@ -34,6 +35,13 @@ export async function apply(run: Run): Promise<readonly string[]> {
     throw new PersonMustAct(finding('NOTE', '', lines), revocation);
   }
   const leakWarning = unrecordedLeakWarning(fleet);
+  if (leakWarning !== null && recordsOf(fleet).isLeakReported)
+    throw stoppedAt(
+      'LEAK_OPEN',
+      '',
+      `the new machines would get a root that you have reported as leaked. Run \`${AFTER_LEAK}\`. If it has not leaked, delete ${reportedLeakFile(fleet)}`,
+      AFTER_LEAK,
+    );
   if (leakWarning !== null) run.say(leakWarning);
   warnOfChangedPins(run);
   await adoptRoots(run);

@@ -4,6 +4,7 @@ import { join } from 'node:path';
 import { describe, expect, it } from 'vitest';
 import { keepJson } from '../../../src/cli/shared/fleet-folder/disk.js';
 import type { Leak } from '../../../src/cli/shared/fleet-folder/records.js';
+import { apply } from '../../../src/cli/fleet/apply.js';
 import { judge } from '../../../src/cli/fleet/judge/judge.js';
 import { observe, withDetails } from '../../../src/cli/fleet/state/picture.js';
 import { rotateAfterLeak } from '../../../src/cli/fleet/leak/rotate-leaked.js';
@@ -58,6 +59,17 @@ describe('rotate --leaked', () => {
     await refuses(rotateAfterLeak(leftOut, false), 'b has an address of kms-a');
     expect(said).toContainEqual(expect.stringContaining('seal no secret'));
     expect(existsSync(at('leak.json'))).toBe(true);
+  });
+
+  it('keeps `apply` from giving the leaked root to the new machines that it has asked for', async () => {
+    const { at, entry, run } = await soundFleet();
+    await status(run());
+    await asksPerson(rotateAfterLeak(run(), false), 'Replace every [[replica]]');
+    const replaced = run({ replicas: [{ ...entry, name: 'b' }] });
+    await refuses(apply(replaced), 'reported as leaked');
+    expect(existsSync(at('machines/b'))).toBe(false);
+    await refuses(rotateAfterLeak(replaced, false), 'b has an address of kms-a');
+    expect([existsSync(at('leak.json')), existsSync(at('leak-reported.json'))]).toEqual([true, false]);
   });
 
   it('ends without a policy file only when the operator has vouched for the revocations', async () => {

@@ -56,9 +56,7 @@ export function askForNewMachines(
       ? 'In the same file, replace machine.image if that image caused the leak.'
       : "In the same file, replace each backup holder's key that may have leaked, and machine.image if that image caused the leak.",
   );
-  lines.push(
-    'Then repeat this command, which only then records the leak. Do not run `dstack fleet apply` meanwhile, since it would give the new machines the leaked root.',
-  );
+  lines.push('Then repeat this command, which only then records the leak.');
   if (isLastLeakOpen) lines.push('To finish the steps after the last leak instead, add --activate.');
   return new PersonMustAct(finding('OLD_MACHINES_LISTED', '', lines));
 }

@@ -6,7 +6,14 @@ import { ensureBackup } from '../backup/backup.js';
 import { demandWorkingFleet, whatWasNotChecked, wholeFleet, wholeFleetIn } from '../state/demand.js';
 import { about, finding, PersonMustAct, POLICY, stoppedAt } from '../finding.js';
 import { readMachines } from '../folder/machines.js';
-import { closeLeak, discardTokenKeys, type Leak, recordsOf, saveLeak } from '../../shared/fleet-folder/records.js';
+import {
+  closeLeak,
+  discardTokenKeys,
+  type Leak,
+  recordsOf,
+  saveLeak,
+  saveLeakReport,
+} from '../../shared/fleet-folder/records.js';
 import { distrustPendingRoot, newestServed } from '../../shared/fleet-folder/roots.js';
 import { deploymentsUnder } from '../apps/allow.js';
 import { removalsBeforeRoot } from '../apps/requests.js';
@@ -57,13 +64,13 @@ export async function rotateAfterLeak(run: Run, activate: boolean): Promise<read
   // The operator begins the steps by replacing every entry of fleet.toml.
   const areAllEntriesNew = fleet.replicas.length > 0 && !hasAdopted && existingMachines.length === 0;
   const leak = areAllEntriesNew ? await recordLeak(run) : recordsOf(fleet).leak;
-  if (leak === null) {
-    if (activate && (await servesRootAfterLeak(run))) return confirmFinished(run);
-    throw askForNewMachines(fleet, existingMachines, false);
-  }
-  const isRootReplaced = leak.machines.length === 0;
+  if (leak === null && activate && (await servesRootAfterLeak(run))) return confirmFinished(run);
+  const isRootReplaced = leak?.machines.length === 0;
   // Once the root is replaced, a call without --activate is about another leak.
-  if (isRootReplaced && !activate) throw askForNewMachines(fleet, existingMachines, true);
+  if (leak === null || (isRootReplaced && !activate)) {
+    await saveLeakReport(fleet, true);
+    throw askForNewMachines(fleet, existingMachines, isRootReplaced);
+  }
   const oldEntries = fleet.replicas.filter(({ name, isAdopted }) => isAdopted || leak.machines.includes(name));
   if (oldEntries.length > 0) throw askToRemoveEntries(fleet, oldEntries);
   if (!isRootReplaced) await converge(run, ROOT_RULES.replaceRoot(leak.rootEpoch, activate));
@@ -154,7 +161,11 @@ async function recordLeak(run: Run): Promise<Leak> {
     );
   await demandPolicyAt(run, leakedEpoch);
   demandCurrentFolder(oldMachines);
-  if (!oldMachines.some(serves)) demandStandInPossible(fleet, 'the leak is not recorded yet');
+  if (!oldMachines.some(serves)) {
+    // `apply` may then have to bring the leaked root back first.
+    await saveLeakReport(fleet, false);
+    demandStandInPossible(fleet, 'the leak is not recorded yet');
+  }
   say(`Recording that the roots up to epoch ${leakedEpoch} have leaked.`);
   if (fleet.policy === null || oldMachines.filter(serves).filter(followsLeakMark).length < machines.length)
     say(SEAL_NOTHING);
@@ -170,6 +181,7 @@ async function recordLeak(run: Run): Promise<Leak> {
   const versions = [...new Set([...removed, ...(await allowedComposeHashes(fleet))])];
   const leak = { rootEpoch: leakedEpoch + 1, machines, versions, ...(removed.length > 0 && { removed }) };
   await saveLeak(fleet, leak);
+  await saveLeakReport(fleet, false);
   return leak;
 }
 

@@ -27,6 +27,9 @@ export const caFile = ({ directory }: Folder, epoch: number): string => join(dir
 /** The file that exists while the steps after the leak of this application are under way. */
 export const appLeakFile = ({ directory }: Folder, appId: string): string => join(directory, `leak-${appId}.json`);
 
+/** The file that exists from the first command for the leak of a root until that leak is recorded. */
+export const reportedLeakFile = ({ directory }: Folder): string => join(directory, 'leak-reported.json');
+
 /** A copy of the policy from before the root after a leak was activated. It exists until that root's first backup. */
 export const policyBeforeActivationFile = ({ directory }: Folder): string => join(directory, 'leak-policy.json');
 

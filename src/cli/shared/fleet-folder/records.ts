@@ -6,7 +6,7 @@ import { rm } from 'node:fs/promises';
 import { join } from 'node:path';
 import { z } from 'zod';
 import { keep, keepJson, readKept, readKeptJson } from './disk.js';
-import { appLeakFile, type Folder, policyBeforeActivationFile, secretsFolder } from './paths.js';
+import { appLeakFile, type Folder, policyBeforeActivationFile, reportedLeakFile, secretsFolder } from './paths.js';
 
 const LEAK = 'leak.json';
 const LEAKED_ROOTS = 'leaked-roots.json';
@@ -75,6 +75,8 @@ export interface TokenFile {
 export interface Records {
   /** The leak of a root, from the first step after it to the last. */
   readonly leak: Leak | null;
+  /** True if a command has been told of a leak of the root, and could not record it yet. */
+  readonly isLeakReported: boolean;
   /** The applications for which the steps after a leak are under way. */
   readonly appLeaks: readonly OpenAppLeak[];
   /** The paths of the reminders which say that audit logs were incomplete during the steps after a leak. */
@@ -103,6 +105,9 @@ export function recordsOf(fleet: Folder): Records {
   return {
     get leak() {
       return read(LEAK, leakSchema);
+    },
+    get isLeakReported() {
+      return existsSync(reportedLeakFile(fleet));
     },
     get appLeaks() {
       return globSync(`leak-${'[0-9a-f]'.repeat(40)}.json`, { cwd: directory }).flatMap((name) => {
@@ -172,6 +177,9 @@ function write(path: string, fields: object | null): Promise<void> {
 
 export const saveLeak = ({ directory }: Folder, leak: Leak): Promise<void> => write(join(directory, LEAK), leak);
 
+export const saveLeakReport = (fleet: Folder, isReported: boolean): Promise<void> =>
+  write(reportedLeakFile(fleet), isReported ? {} : null);
+
 /** Adds these compose hashes to the versions that have had the leaked keys. It does nothing unless a leak is open. */
 export async function addVersionsToLeak(fleet: Folder, versions: readonly string[]): Promise<void> {
   const { leak } = recordsOf(fleet);
@@ -186,6 +194,7 @@ export function addLeakedVersions(fleet: Folder, versions: readonly string[]): P
 /** Ends the steps after a leak. The versions that had the leaked keys are remembered, so that an old policy is noticed. */
 export async function closeLeak(fleet: Folder, versions: readonly string[]): Promise<void> {
   await addLeakedVersions(fleet, versions);
+  await saveLeakReport(fleet, false);
   await write(join(fleet.directory, LEAK), null);
 }
 
